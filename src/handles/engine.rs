@@ -94,7 +94,8 @@ impl Engine {
     ///
     /// - The first member with the lowest id founds the cluster, once all first members run. A program with several
     ///   nodes therefore opens all of them, and calls that one first.
-    /// - A new cluster gets the highest level of its members' builds. An existing cluster keeps its level.
+    /// - A new cluster gets the highest level of its members' builds. One of version 0.1.19 keeps its level, and an
+    ///   older one is lifted.
     /// - The shards get ten seconds to elect their leaders. A shard that takes longer fails only its own calls.
     ///
     /// # Errors
@@ -106,11 +107,11 @@ impl Engine {
             Box::pin(reach_cluster(control, timeout)).await
         });
         Reply::of(async move {
-            let (level, left) = cluster.await?;
+            let left = cluster.await?;
             let mut asked = Vec::<Reply<()>>::new();
             for core in cores.iter() {
                 asked.push(ask_core(core, async move |node| {
-                    Box::pin(reach_shards(node, level, left)).await;
+                    Box::pin(reach_shards(node, left)).await;
                     Ok(())
                 }));
             }

@@ -91,6 +91,10 @@ impl Unanswered {
         }
     }
 
+    pub(super) fn into_members(self) -> BTreeSet<(NodeId, SocketAddr)> {
+        self.members
+    }
+
     /// Asks the members once, as the start does. Returns the latest generation that follows this node's.
     pub(super) async fn ask_first(&mut self, secrets: SecretSet) -> Option<Later> {
         self.ask(secrets, Core::current().now().plus(ANSWER_TIMEOUT)).await

@@ -37,7 +37,7 @@ pub(crate) fn transport(
     let mut options =
         TransportOptions::new(Some(on_wire), Some(config.node), identity.incarnation, parts.secrets.clone());
     options.core_index = parts.index;
-    options.protocol = hooks.protocol();
+    options.protocol = hooks.supported_level().protocol();
     options.core_count = config.cores.count;
     options.caps = Caps::of_node(config.cores.count, config.shards, Core::current().descriptors_max());
     options.socket = SocketOptions { congestion: congestion(config) };

@@ -12,7 +12,8 @@
 //! `open` starts a core with its tasks, and reads its mailbox. `accept` takes the streams of peers. `status_report`
 //! describes the core, `observe` logs changes, and `generation` stops a node that a recovery has left behind.
 //! `later_generation` asks for such a recovery at the start. `ready` founds or finds the cluster for an embedder.
-//! `fitness` has the facts for load balancers, and `hung_disk` acts on a disk that does not answer.
+//! `fitness` has the facts for load balancers, and `hung_disk` acts on a disk that does not answer. `migrate`
+//! lifts old data.
 
 mod accept;
 pub(crate) mod access;
@@ -25,6 +26,7 @@ mod hung_disk;
 mod later_generation;
 pub(crate) mod leader;
 mod links;
+mod migrate;
 pub(crate) mod observe;
 pub(crate) mod offline;
 mod one_way;

@@ -7,7 +7,6 @@ use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::cluster_rpc::hand_over;
 use crate::node::state::core_node::CoreNode;
 use crate::raft::{Group, Machine};
-use crate::state::cluster::Level;
 use crate::uring::{Core, Priority};
 
 /// Returns a problem for each member that this core cannot dial, and that calls back.
@@ -27,8 +26,7 @@ pub(super) fn undialled(node: &CoreNode) -> impl Iterator<Item = Problem> {
 
 /// Asks for the lead of a group whose leader has no connection with another voter, if this node reaches all of them.
 pub(super) fn bridge<M: Machine>(node: &Rc<CoreNode>, group: &Group<M>) {
-    let has_level = || node.admission.placement().is_some_and(|placement| placement.level >= Level::SHARDS);
-    if !group.has_unled_voter() || !has_level() {
+    if !group.has_unled_voter() {
         return;
     }
     let node = Rc::clone(node);

@@ -13,6 +13,7 @@ use super::control::cluster_rpc;
 use super::generation::watch;
 use super::later_generation::Unanswered;
 use super::links::transport;
+use super::migrate::{self, cluster::lift_cluster};
 use super::observe::{observe, observe_disks};
 use super::sleeping::look_after_sleep;
 use super::trash_keeper::{close_trash, keep_trash, open_trash};
@@ -95,7 +96,8 @@ pub(crate) async fn run_watched(
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, confirm_placement(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
-    if node.control.is_some() {
+    if let Some(control) = &node.control {
+        drop(Core::current().spawn(Priority::Urgent, lift_cluster(Rc::clone(control))));
         node.spawn_control(Priority::Bulk, async |control| oversee_placement(control).await);
         node.spawn_control(Priority::Bulk, async |control| request_assignments(control).await);
     }
@@ -127,12 +129,14 @@ async fn open(
     capabilities::tell(&Core::current().probe(), parts.index, congestion(&config));
     let root = Dir::open_root(&text(&config.root)?).await;
     let root = root.map_err(|errno| OpenError::root(&config.root, errno.is_disk_full(), &errno))?;
+    let lifted = Box::pin(lift_root(&parts, &root)).await?;
+    let is_lifted_now = lifted.is_some();
     let ballast = Core::current().ballast();
     ballast.keep_in(text(&config.root)?, u64::from(config.shards) + 1);
     let trash = Box::pin(open_trash(&parts)).await?;
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
-    let lock = lock_root(&parts, &root).await?;
+    let lock = if is_lifted_now { lifted } else { lock_root(&parts, &root).await? };
     if parts.index == 0 {
         parts.secrets.plain.keep(identity.level == KEEPING_LEVEL);
     }
@@ -140,6 +144,7 @@ async fn open(
         Box::pin(follow_recovery(&parts, &root, identity, lineage, is_root_new)).await?;
     let addresses: Addresses = Rc::new(RefCell::new(config.members.clone()));
     let admission = Rc::new(PeerAdmission::new(config.members.keys().copied().collect()));
+    admission.demand_protocol(identity.level.protocol());
     let transport = transport(&parts, &identity, &lineage, &admission, hooks);
     remember_tls_peers(&root, &transport).await;
     let serve_limiter = Rc::<ServeLimiter>::default();
@@ -183,11 +188,22 @@ async fn open(
     let mut address = None;
     if node.parts.index == 0 {
         let control = Rc::new(open_control(&node).await?);
+        if is_lifted_now {
+            control.placing.await_all();
+        }
         check_founding(&control).await?;
         address = Some(listen(node.control.insert(control)).await?);
         drop(Core::current().spawn(Priority::Bulk, ballast.renew()));
     }
     Ok((node, address, unanswered))
+}
+
+/// Lifts an old root, and returns its lock then. The first core is open before the others begin, so they find none.
+async fn lift_root(parts: &CoreParts, root: &Dir) -> Result<Option<File>, OpenError> {
+    let Some(identity) = migrate::root::old_identity(parts, root).await else { return Ok(None) };
+    let lock = lock_root(parts, root).await?;
+    migrate::root::lift(parts, root, identity).await?;
+    Ok(lock)
 }
 
 /// Asks the members on the first core whether the cluster was recovered without this node, and joins it then. Returns

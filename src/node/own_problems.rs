@@ -10,6 +10,7 @@ use crate::base::ids::{GroupId, Incarnation, Nanos, NodeId};
 use crate::base::problems::{Problem, ProblemKind, Severity};
 use crate::node::control::duties::vacancy::vacancies;
 use crate::node::control::membership::found::is_alone_among_others;
+use crate::node::state::admission::OLDER_VERSION;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::raft::{Group, Machine, MemberState};
@@ -111,6 +112,8 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
     } else if !lost.is_disjoint(&node.generation.foreign.borrow()) {
         let remedy = "see the problem `other_generation`; a recovery is no remedy while those nodes run";
         (format!("{name} has no leader here: some of the voters {voters} belong to another founding"), remedy)
+    } else if let Some(older) = lost.intersection(&node.admission.older()).next() {
+        (format!("{name} has no leader here: node {older} {OLDER_VERSION}"), "")
     } else if lost.is_subset(unproven) {
         let lost = list(&lost);
         (
@@ -148,7 +151,12 @@ fn of_members(control: &Control, problems: &mut Vec<Problem>) {
     let now = Core::current().now();
     let heard = control.heard.borrow();
     let lost = heard.iter().filter(|(_, known)| !known.is_heard && now.since(known.since) >= LOST_AFTER);
+    let older = control.admission.older();
     problems.extend(lost.map(|(member, _)| {
+        if older.contains(member) {
+            return Problem::new(ProblemKind::MemberLost, format!("a member {OLDER_VERSION}"), "")
+                .of_node(*member);
+        }
         let remedy = format!(
             "start it on its host; if it is gone for good, run `ringway members remove --node {member}`"
         );

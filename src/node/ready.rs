@@ -1,22 +1,19 @@
 //! Brings an opened node to the point at which it takes every call: it founds or finds its cluster, and waits for the
 //! level and for the leaders of its shards.
 
-use std::rc::Rc;
-
-use super::control::level::raise_level;
 use super::control::membership::found::{bootstrap, is_alone_among_others, is_empty};
+use super::migrate::gate::NOT_LIFTED;
 use super::state::control::Control;
 use super::state::core_node::CoreNode;
 use super::state::founding::Founding;
 use super::state::level_keeper::ANSWER_TIMEOUT;
 use super::state::request::from_now;
 use crate::base::ids::{Nanos, ShardId};
+use crate::base::problems::ProblemKind;
 use crate::net::transport::{Peer, RefusedCode};
 use crate::raft::GroupRole;
 use crate::shard::types::error::{BootstrapError, OpenError};
-use crate::shard::types::members::LevelError;
 use crate::shard::types::reply::NODE_STOPPED;
-use crate::state::cluster::Level;
 use crate::uring::{Core, sleep, timeout};
 
 /// Pause between two attempts.
@@ -24,8 +21,8 @@ const RETRY: Nanos = Nanos::from_millis(20);
 /// Longest wait for the shards of a core. It covers several elections.
 const SHARDS_TIME: Nanos = Nanos::from_secs(10);
 
-/// Founds or finds the cluster. Returns its present level, and the time that is left.
-pub(crate) async fn reach_cluster(control: &Rc<Control>, within: Nanos) -> Result<(Level, Nanos), OpenError> {
+/// Founds or finds the cluster. Returns the time that is left.
+pub(crate) async fn reach_cluster(control: &Control, within: Nanos) -> Result<Nanos, OpenError> {
     let until = from_now(within);
     let machine = control.group.machine();
     let config = &control.parts.config;
@@ -41,29 +38,23 @@ pub(crate) async fn reach_cluster(control: &Rc<Control>, within: Nanos) -> Resul
         }
     }
     catch_up(control, until).await?;
-    // Only a new cluster gets its level here. After an upgrade, the way back to the old build has to stay open.
-    while control.began_empty && machine.borrow().is_as_founded() && machine.borrow().level() == Level::FIRST
-    {
-        match raise_level(control, left(until)).await {
-            Ok(level) if level > Level::FIRST.0 => catch_up(control, until).await?,
-            Ok(_) => break,
-            // An answer before the end of the time means that a member's build has the first level only.
-            Err(LevelError::HeldBack { .. }) if left(until).0 > 0 => break,
-            Err(error) => pause(control, until, error.to_string()).await?,
-        }
+    while !machine.borrow().is_lifted() {
+        let problem =
+            control.parts.problems.list().into_iter().find(|one| one.kind == ProblemKind::NotLifted);
+        pause(control, until, problem.map_or_else(|| NOT_LIFTED.to_owned(), |one| one.to_string())).await?;
     }
-    Ok((machine.borrow().level(), left(until)))
+    Ok(left(until))
 }
 
-/// Waits until the shards on this core know the level and have leaders. A shard that stays without one has its own
+/// Waits until the shards on this core have passed the gate and have leaders. A shard that stays without one has its own
 /// problem and fails its own calls, so it does not fail the start of the others.
-pub(crate) async fn reach_shards(node: &CoreNode, level: Level, within: Nanos) {
+pub(crate) async fn reach_shards(node: &CoreNode, within: Nanos) {
     let config = &node.parts.config;
     let until = from_now(within.min(SHARDS_TIME));
-    let has_level = || node.admission.placement().is_some_and(|placement| placement.level >= level);
+    let is_lifted = || node.admission.placement().is_some_and(|placement| placement.is_lifted);
     for id in (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == node.parts.index) {
         let is_opening = || node.shards.get(&id).is_none() && node.holders_of(id).is_opening();
-        while (!has_level() || is_opening()) && left(until).0 > 0 {
+        while (!is_lifted() || is_opening()) && left(until).0 > 0 {
             sleep(RETRY).await;
         }
         if let Some(shard) = node.shards.get(&id)

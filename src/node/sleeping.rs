@@ -4,7 +4,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::node::state::core_node::CoreNode;
-use crate::state::cluster::Level;
 use crate::uring::{Core, Priority, sleep};
 
 /// Number of looks at a sleeping group for each look at one that is awake.
@@ -23,8 +22,7 @@ pub(crate) async fn look_after_sleep(node: Rc<CoreNode>) {
             return;
         }
         signs.core_runs(node.parts.index, Core::current().now());
-        let level = node.admission.placement().map(|placement| placement.level);
-        if level < Some(Level::PLACEMENT) {
+        if !node.admission.placement().is_some_and(|placement| placement.is_lifted) {
             continue;
         }
         signs.switch_on();

@@ -69,10 +69,8 @@ pub(super) fn outside_of_cluster(node: &CoreNode) -> Vec<String> {
                 false => "the cluster has not admitted this node yet".to_owned(),
             };
             reasons.push(why);
-        }
-        // If the founder is stopped now, the cluster stays at level 1 for a day. A silent member delays no readiness.
-        if control.levels.is_raising.get() && control.heard.borrow().values().all(|member| member.is_heard) {
-            reasons.push("the new cluster is getting its level".to_owned());
+        } else if !control.group.machine().borrow().is_lifted() {
+            reasons.push(super::migrate::gate::NOT_LIFTED.to_owned());
         }
         let own = node.parts.config.node;
         if node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&own)) {

@@ -31,11 +31,11 @@ pub(super) enum Call {
     Address,
     /// Asks a member about itself.
     Facts,
-    /// Asks a member something about the cluster, from level 5 on.
+    /// Asks a member something about the cluster.
     Query,
-    /// Sign of life of a node, in the cluster group, from level 6 on.
+    /// Sign of life of a node, in the cluster group.
     Sign,
-    /// Asks a follower that has the whole log to wait for no more heartbeats, from level 6 on.
+    /// Asks a follower that has the whole log to wait for no more heartbeats.
     Sleep,
 }
 

@@ -55,6 +55,8 @@ kinds! {
     MemberNotDialable = "member_not_dialable" Degraded after 6,
     /// The node is in no cluster yet.
     NotFounded = "not_founded" Critical after 30,
+    /// The cluster is new or has old data, and cannot get a level at which this version runs.
+    NotLifted = "not_lifted" Critical after 5,
     /// The cluster has removed the node, or has not added it.
     NotAMember = "not_a_member" Critical after 0,
     /// The configuration names members that the cluster lacks.

@@ -17,10 +17,10 @@ pub const MAGIC: u32 = u32::from_le_bytes(*b"RWF\xf1");
 pub const VERSION: u8 = 1;
 /// Oldest version of the header's layout that this build reads.
 pub const VERSION_MIN: u8 = 1;
-/// Newest protocol version of a connection. Both sides agree on a version in the handshake. From version 2 on, the peer
-/// supports level 2 of a cluster.
-pub const PROTOCOL: u8 = 2;
-/// Oldest protocol version of a connection.
+/// Newest protocol version of a connection. Both sides agree on a version in the handshake. From version 3 on, the peer
+/// supports level 20 of a cluster.
+pub const PROTOCOL: u8 = 3;
+/// Oldest protocol version of a handshake. A node refuses an older member afterwards, when it can name that member.
 pub const PROTOCOL_MIN: u8 = 1;
 /// Bytes of a header.
 pub const HEADER_BYTES: usize = 40;

@@ -54,8 +54,8 @@ codes! {
     RefusedCode {
         /// The peer does not hold the secret.
         Authentication = 1, "authentication failed";
-        /// Both sides have no protocol version in common.
-        Version = 2, "no common protocol version";
+        /// The build of one side is too old for the other one. Older builds print this text as they receive it.
+        Version = 2, "one node runs an older version than the cluster allows; install the other's version there";
         /// The peer belongs to another cluster.
         Cluster = 3, "one node has yet to follow a recovery, or the nodes belong to different clusters; if this \
                       lasts, compare `cluster` in their configurations";

@@ -64,15 +64,19 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     );
     let found = found_forever(group.clone(), Arc::clone(config), Rc::clone(&refusal));
     drop(core.spawn(Priority::Urgent, tell));
-    drop(core.spawn(Priority::Urgent, reconcile_cluster(group.clone(), Rc::clone(admission))));
+    drop(
+        core.spawn(
+            Priority::Urgent,
+            reconcile_cluster(group.clone(), Rc::clone(admission), transport.clone()),
+        ),
+    );
     drop(core.spawn(Priority::Urgent, found));
     drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
     let placing = Rc::<PlacingBoard>::default();
     drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Rc::clone(parts), Rc::clone(&placing))));
     let links =
         Links { config: Arc::clone(config), addresses: Rc::clone(addresses), transport: transport.clone() };
-    let levels =
-        LevelKeeper::new(root.clone(), *identity, links, hooks.supported_level(), hooks.raises_new_level());
+    let levels = LevelKeeper::new(root.clone(), *identity, links, hooks.supported_level());
     levels.begin(&group, admission, parts.problems.reporter());
     let facts = FactsHeard::begin(&group, root.clone(), parts.is_simulated());
     let duties = begin_keeper(parts, Rc::clone(&placing), group.clone(), root.clone(), identity.incarnation);

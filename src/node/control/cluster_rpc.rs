@@ -100,7 +100,7 @@ pub(crate) async fn propose(
     propose_bytes(control, &bytes.clone().into(), &bytes, until).await
 }
 
-/// Does the same as `propose` with a command of level 2.
+/// Does the same as `propose` with a raise of the level.
 pub(super) async fn propose_v2(
     control: &Control,
     command: CommandV2,

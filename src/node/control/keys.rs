@@ -2,15 +2,15 @@
 
 use std::net::SocketAddr;
 
-use super::level::reach_level;
 use super::question::{RETRY, commit_current};
 use crate::base::broken::{self, Broken};
 use crate::base::config::TlsMode;
 use crate::base::ids::{LogIndex, Nanos};
+use crate::node::migrate::gate;
 use crate::node::state::control::Control;
 use crate::raft::{CommandFormat, GroupRole};
 use crate::shard::types::duties::DutyError;
-use crate::state::cluster::{AccessKeys, CommandV11, KeyChange, KeyCommand, Level};
+use crate::state::cluster::{AccessKeys, CommandV11, KeyChange, KeyCommand};
 use crate::uring::{Core, sleep};
 
 /// Returns the keys, with every change that was committed before the call.
@@ -35,7 +35,7 @@ pub(crate) async fn changed_keys(control: &Control, after: LogIndex) -> AccessKe
 
 pub(crate) async fn change_key(control: &Control, change: KeyChange, within: Nanos) -> Result<(), DutyError> {
     let until = Core::current().now().plus(within);
-    reach_level(control, Level::TEAMS, until).await?;
+    gate::pass(&control.group, until).await?;
     let make = || {
         let command = KeyCommand { change: change.clone(), seen: known_keys(control).changed };
         (CommandFormat::V11, CommandV11::Keys(Box::new(command)).encode())

@@ -3,13 +3,12 @@
 
 use super::cluster_rpc::NoOutcome;
 use crate::base::ids::{Nanos, NodeId};
-use crate::base::limits::FOUNDED_WITHIN;
+use crate::node::state::admission::OLDER_VERSION;
 use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{ANSWER_TIMEOUT, Survey};
-use crate::raft::{GroupRole, Member, MemberLevel};
-use crate::shard::types::duties::DutyError;
+use crate::raft::{Group, Member, MemberLevel};
 use crate::shard::types::members::{LevelError, LowMember};
-use crate::state::cluster::{CommandV2, Level, Outcome, Refusal};
+use crate::state::cluster::{ClusterState, CommandV2, Level, Outcome, Refusal};
 use crate::uring::{Core, sleep};
 
 /// Pause before a change of the members is looked at again.
@@ -44,59 +43,56 @@ pub(crate) async fn raise_level(control: &Control, within: Nanos) -> Result<u32,
                 continue;
             }
         };
-        let command = CommandV2::RaiseLevel { level: level.0, seen: due.seen };
-        match super::cluster_rpc::propose_v2(control, command, until).await {
-            Ok(Outcome::Refused(Refusal::Stale { .. })) if Core::current().now() < until => {
-                sleep(RETRY).await;
-            }
-            Ok(Outcome::Applied | Outcome::Unchanged) => return Ok(level.0),
-            Ok(Outcome::Refused(_)) | Err(NoOutcome::Unknown) => return Err(LevelError::OutcomeUnknown),
-            Err(NoOutcome::NoLeader { last }) => return Err(LevelError::NoLeader { last }),
-            Err(NoOutcome::Stopped) => return Err(LevelError::Stopped),
+        match commit_level(control, level, &due, until).await {
+            Ok(_) => return Ok(level.0),
+            Err(None) if Core::current().now() < until => sleep(RETRY).await,
+            Err(None | Some(NoOutcome::Unknown)) => return Err(LevelError::OutcomeUnknown),
+            Err(Some(NoOutcome::NoLeader { last })) => return Err(LevelError::NoLeader { last }),
+            Err(Some(NoOutcome::Stopped)) => return Err(LevelError::Stopped),
         }
     }
 }
 
-/// Checks that the cluster has a level. Waits for the level of a cluster that was just founded.
-pub(crate) async fn reach_level(control: &Control, level: Level, until: Nanos) -> Result<(), DutyError> {
-    let group = &control.group;
-    let now = || Core::current().now();
-    let known = || group.machine().borrow().level();
-    if group.members().is_empty() {
-        return Err(DutyError::NotFounded);
+/// Has the leader commit a level. Returns whether the level has risen by this entry. The error is `None` if the members
+/// have changed since the survey.
+pub(crate) async fn commit_level(
+    control: &Control,
+    level: Level,
+    due: &Survey,
+    until: Nanos,
+) -> Result<bool, Option<NoOutcome>> {
+    let command = CommandV2::RaiseLevel { level: level.0, seen: due.seen };
+    match super::cluster_rpc::propose_v2(control, command, until).await? {
+        Outcome::Applied => Ok(true),
+        Outcome::Unchanged => Ok(false),
+        Outcome::Refused(Refusal::Stale { .. }) => Err(None),
+        Outcome::Refused(_) => Err(Some(NoOutcome::Unknown)),
     }
-    // A node that has just started knows an earlier level, until a leader tells it what is committed.
-    while known() < level && group.read_barrier(ANSWER_TIMEOUT).await.is_err() {
-        if group.watermarks().role == GroupRole::Stopped {
-            return Err(DutyError::Stopped);
-        }
-        if now() >= until {
-            return Err(DutyError::NoLeader { last: group.leader() });
-        }
-        sleep(RETRY).await;
-    }
-    // Only the founder knows that the level is being raised.
-    let soon = now().plus(FOUNDED_WITHIN);
-    while known() == Level::FIRST && now() < until && (control.levels.is_raising.get() || now() < soon) {
-        sleep(RETRY).await;
-    }
-    group.machine().borrow().cluster().ok_or(DutyError::NotFounded)?;
-    if known() >= level { Ok(()) } else { Err(DutyError::LevelTooLow) }
 }
 
-/// Checks that a node that is about to join can take part at the cluster's level, and has it promise that level.
-pub(super) async fn check_newcomer(control: &Control, node: NodeId, member: &Member) -> Result<(), String> {
-    let level = control.group.machine().borrow().level();
-    if level == Level::FIRST {
-        return Ok(());
+/// Checks that a node with a root that the cluster does not know can take part at the cluster's level, and has it
+/// promise that level. The handshake does not tell the last release from the ones before it.
+pub(super) async fn check_newcomer(
+    group: &Group<ClusterState>,
+    node: NodeId,
+    member: &Member,
+) -> Result<(), Unfit> {
+    let ask = async |promise| {
+        let answer = group.level_of(node, member, promise, ANSWER_TIMEOUT).await;
+        answer.map_err(|error| Unfit::Other(error.to_string()))
+    };
+    let level = group.machine().borrow().level();
+    match ask(Level::FIRST).await? {
+        MemberLevel { supported, .. } if supported >= level => ask(level).await.map(drop),
+        MemberLevel { obstacle, .. } => Err(obstacle.map_or(Unfit::Older, Unfit::Other)),
     }
-    match control.group.level_of(node, member, level, ANSWER_TIMEOUT).await {
-        Ok(MemberLevel { supported, obstacle, .. }) if supported < level => {
-            Err(obstacle.unwrap_or_else(|| {
-                format!("its build has level {supported} and the cluster {level}; upgrade it first")
-            }))
-        }
-        Ok(_) => Ok(()),
-        Err(error) => Err(error.to_string()),
-    }
+}
+
+/// Reason for which a node has not promised the cluster's level.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unfit {
+    #[error("it {OLDER_VERSION}")]
+    Older,
+    #[error("{0}")]
+    Other(String),
 }

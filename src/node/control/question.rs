@@ -1,4 +1,4 @@
-//! Questions that members ask each other from level 5 of the cluster on, and the answers.
+//! Questions that members ask each other, and the answers.
 //!
 //! The archived types never change: an archived value is found from its end, by the size of its type. A new question is
 //! a new variant, and an older build refuses it.
@@ -15,8 +15,8 @@ use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Memb
 use crate::shard::replica::Attempt;
 use crate::shard::types::duties::{DutyError, GroupReport};
 use crate::state::cluster::{
-    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level,
-    Outcome, Refusal, Unfit, Way,
+    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome,
+    Refusal, Unfit, Way,
 };
 use crate::uring::{Core, deadline, sleep};
 
@@ -45,23 +45,23 @@ pub(crate) enum Question {
         /// Request of the engine.
         bytes: Vec<u8>,
     },
-    /// Asks the leader to commit a `CommandV6`. Exists from level 6 on.
+    /// Asks the leader to commit a `CommandV6`.
     ProposeV6(Vec<u8>),
-    /// Request to the program that runs the member, which only reads. Exists from level 6 on.
+    /// Request to the program that runs the member, which only reads.
     Read(Vec<u8>),
-    /// Asks the member for its problems. Exists from level 9 on.
+    /// Asks the member for its problems.
     Problems,
-    /// Asks a holder of a shard whether a node's copy may go. Exists from level 9 on.
+    /// Asks a holder of a shard whether a node's copy may go.
     Copies(Vec<u8>),
-    /// Question about the member's trash, which only reads. Exists from level 9 on.
+    /// Question about the member's trash, which only reads.
     Trash(Vec<u8>),
-    /// Asks the leader to commit a `CommandV11`. Exists from level 11 on.
+    /// Asks the leader to commit a `CommandV11`.
     ProposeV11(Vec<u8>),
-    /// Asks the member for its log of a shard. Exists from level 11 on.
+    /// Asks the member for its log of a shard.
     ShardLog(ShardId),
-    /// Question about the moves and the leaders of the shards. Exists from level 11 on.
+    /// Question about the moves and the leaders of the shards.
     Placing(Vec<u8>),
-    /// Asks the member for its offers to write shards. Exists from level 12 on.
+    /// Asks the member for its offers to write shards.
     Offers,
 }
 
@@ -138,9 +138,6 @@ pub(crate) async fn ask_about_trash(
     question: Vec<u8>,
 ) -> Result<Vec<u8>, String> {
     let group = &control.group;
-    if group.machine().borrow().level() < Level::TRASH {
-        return Err(format!("other nodes are asked from level {} of the cluster on", Level::TRASH));
-    }
     let is_lost = control.heard.borrow().get(&member).is_some_and(|presence| !presence.is_heard);
     let within = if is_lost { ANSWER_TIMEOUT } else { TRASH_TIMEOUT };
     let known = group.agreed_members().remove(&member).ok_or("there is no such node")?;
@@ -148,8 +145,11 @@ pub(crate) async fn ask_about_trash(
     answer.map_err(|error| error.to_string())
 }
 
-/// Commits a command of this format as the leader.
+/// Commits a command of this format as the leader, once the cluster is lifted.
 pub(crate) async fn commit_as(group: &Group<ClusterState>, format: CommandFormat, command: &[u8]) -> Attempt {
+    if !group.machine().borrow().is_lifted() {
+        return Attempt::NotTaken(None);
+    }
     let command = CommandBytes::copy_of(command).in_format(format);
     Attempt::of(group.propose(command, PROPOSE_TIMEOUT).await)
 }
@@ -166,7 +166,7 @@ pub(super) fn lease_command(changes: Vec<LeaseChange>) -> (CommandFormat, ValueB
     (CommandFormat::V5, command.encode())
 }
 
-/// Makes the leader commit a command of level 6, as `propose_as` does.
+/// Makes the leader commit a `CommandV6`, as `propose_as` does.
 pub(crate) async fn propose_v6(
     group: &Group<ClusterState>,
     command: &CommandV6,
@@ -175,7 +175,7 @@ pub(crate) async fn propose_v6(
     propose_as(group, CommandFormat::V6, &command.encode(), until).await
 }
 
-/// Makes the leader commit a command of level 11, as `propose_as` does.
+/// Makes the leader commit a `CommandV11`, as `propose_as` does.
 pub(crate) async fn propose_v11(
     group: &Group<ClusterState>,
     command: &CommandV11,

@@ -18,7 +18,7 @@ use crate::node::state::request::ask_core;
 use crate::raft::CommandFormat;
 use crate::shard::types::duties::EngineRequest;
 use crate::shard::types::reply::{NoAnswer, reply};
-use crate::state::cluster::{Capability, Level};
+use crate::state::cluster::Capability;
 use crate::uring::timeout;
 
 /// Longest time for which a request of another node waits for the answer of this node's engine.
@@ -49,9 +49,9 @@ async fn answered(
 /// Answers the question of a member.
 async fn answer(keeper: &DutyKeeper, peer: NodeId, bytes: &[u8]) -> Result<Vec<u8>, String> {
     match Question::decode(bytes).map_err(|error| error.to_string())? {
-        Question::Propose(command) => commit(keeper, Level::DUTIES, CommandFormat::V5, &command).await,
-        Question::ProposeV6(command) => commit(keeper, Level::PLACEMENT, CommandFormat::V6, &command).await,
-        Question::ProposeV11(command) => commit(keeper, Level::SHARDS, CommandFormat::V11, &command).await,
+        Question::Propose(command) => commit(keeper, CommandFormat::V5, &command).await,
+        Question::ProposeV6(command) => commit(keeper, CommandFormat::V6, &command).await,
+        Question::ProposeV11(command) => commit(keeper, CommandFormat::V11, &command).await,
         Question::Copies(bytes) => answer_about_copy(&keeper.parts, &bytes).await,
         Question::ShardLog(shard) => answer_survey(&keeper.parts, shard).await,
         Question::Placing(bytes) => answer_placing(&keeper.parts.cores[0], &bytes).await,
@@ -75,16 +75,8 @@ async fn answer(keeper: &DutyKeeper, peer: NodeId, bytes: &[u8]) -> Result<Vec<u
     }
 }
 
-/// Commits another member's command, whose format exists from `level` on. Returns the bytes of the answer.
-async fn commit(
-    keeper: &DutyKeeper,
-    level: Level,
-    format: CommandFormat,
-    command: &[u8],
-) -> Result<Vec<u8>, String> {
-    if keeper.group.machine().borrow().level() < level {
-        return Err("the cluster's level is too low for this command".to_owned());
-    }
+/// Commits another member's command. Returns the bytes of the answer.
+async fn commit(keeper: &DutyKeeper, format: CommandFormat, command: &[u8]) -> Result<Vec<u8>, String> {
     // The proposer of new rules may have another configuration. Its change is then stale, and it makes it again.
     if format == CommandFormat::V6 && !set_first_rules(&keeper.group, keeper.parts.first_copies).await {
         return Err("the cluster has not got its first rules of placement yet".to_owned());

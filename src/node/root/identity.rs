@@ -144,7 +144,7 @@ impl Identity {
                     node,
                     shards,
                     incarnation: Incarnation::default(),
-                    level: Level::FIRST,
+                    level: Level::NONE,
                     is_sealed: false,
                     is_recovered: false,
                 };
@@ -204,6 +204,11 @@ impl Identity {
     /// The error of the kernel.
     pub async fn recovered(self, root: &Dir, incarnation: Incarnation) -> Result<Self, IdentityError> {
         Self { incarnation, is_recovered: true, is_sealed: false, ..self }.store(root).await
+    }
+
+    /// Returns whether a cluster has had this root promise a level.
+    pub(super) fn has_promised(&self) -> bool {
+        self.level > Level::FIRST
     }
 
     /// Returns the version in the file.
@@ -349,7 +354,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(Identity, u64), IdentityError> {
     let is_sealed = version & SEALED != 0;
     let is_recovered = version & RECOVERED != 0;
     let level = Level(version & !(SEALED | RECOVERED));
-    if !(Level::FIRST..=Level::READ).contains(&level) {
+    if level > Level::BUILD {
         return Err(IdentityError::UnknownVersion { found: version });
     }
     let decoded = format(version).decode(bytes, |fields| {
@@ -398,7 +403,7 @@ mod tests {
                 11 if bit % 8 >= 6 => damaged("its checksum differs"),
                 AT_VERSION..AT_SHARDS => match 1 ^ (1 << (bit - AT_VERSION * 8)) {
                     // The flipped bit makes it another level that this build knows.
-                    found if (1..=Level::READ.0).contains(&found) => damaged("its checksum differs"),
+                    found if found <= Level::BUILD.0 => damaged("its checksum differs"),
                     found => Err(IdentityError::UnknownVersion { found }),
                 },
                 _ => damaged("its checksum differs"),

@@ -10,7 +10,6 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use super::identity;
-use crate::state::cluster::Level;
 use crate::store::blocking::new_file::{replace_durably, sync_folder};
 
 /// Name of the permit in the data root.
@@ -98,7 +97,7 @@ impl Permit {
     #[must_use]
     pub fn is_needless(&self) -> bool {
         let bytes = fs::read(self.root.join(identity::NAME)).unwrap_or_default();
-        identity::decode(&bytes).is_ok_and(|(identity, _)| identity.level > Level::FIRST)
+        identity::decode(&bytes).is_ok_and(|(identity, _)| identity.has_promised())
     }
 
     fn paths(&self) -> [PathBuf; 2] {

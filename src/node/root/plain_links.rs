@@ -22,7 +22,7 @@ use crate::shard::types::error::OpenError;
 use crate::state::cluster::Level;
 
 /// Level of the roots that keep their plain links.
-pub(crate) const KEEPING_LEVEL: Level = Level::TEAMS;
+pub(crate) const KEEPING_LEVEL: Level = Level::PREVIOUS;
 
 const REMEDY: &str = "set `tls` with certificates of `ringway certs DIR`, or `plain_beyond_loopback = true` where \
                       the network is trusted";
@@ -52,7 +52,7 @@ pub(crate) fn check(config: &NodeConfig, secrets: &SecretSet) -> Result<(), Open
     let remedy = match stored_level(config) {
         // The opening reports an identity that cannot be read.
         Ok(Some(KEEPING_LEVEL)) | Err(_) => return Ok(()),
-        Ok(None) => format!(
+        Ok(None | Some(Level::NONE)) => format!(
             "{REMEDY}. The data root is new. If it replaces a disk in a cluster with plain links, give the \
              permission; a node that joins takes it as --plain"
         ),
@@ -73,7 +73,7 @@ pub(crate) fn problems(
 ) -> Vec<Problem> {
     if secrets.plain.is_kept() {
         let notice = |(what, remedy)| {
-            let what = format!("{what}; the cluster stays below level {}", Level::SAFE_DEFAULTS);
+            let what = format!("{what}; the cluster stays below level {}", Level::BUILD);
             Problem::new(ProblemKind::TlsUnused, what, remedy).with_severity(Severity::Notice)
         };
         return obstacle(config, members, secrets).map(notice).into_iter().collect();

@@ -7,7 +7,7 @@ use crate::base::wire::{RecordFormat, RecordLayout};
 use crate::store::records::{read_whole, replace};
 use crate::uring::{Dir, Errno};
 
-/// Empty file in the root of a node whose cluster has placed its shards, from level 11 on.
+/// Empty file in the root of a node whose cluster has placed its shards.
 pub(crate) const PLACED: &str = "placed";
 const FORMAT: RecordFormat =
     RecordFormat { magic: *b"RWYSHGEN", version: 1, layout: RecordLayout::Fixed(40) };

@@ -14,7 +14,6 @@ use crate::node::state::placement::Placement;
 use crate::node::state::request::Request;
 use crate::raft::Member;
 use crate::shard::Shard;
-use crate::state::cluster::Level;
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Pause between two attempts to have the placement confirmed.
@@ -41,10 +40,8 @@ pub(crate) fn place(node: &CoreNode, placement: &Arc<Placement>) {
         obey(&shard, placement);
     });
     tell_refill(node);
-    let is_known = |id, life| node.admission.knows(id, life).is_ok();
-    node.transport
-        .disconnect_unless(|info| info.peer.node.is_none_or(|id| is_known(id, info.peer.incarnation)));
-    if placement.level >= Level::SHARDS {
+    node.transport.disconnect_unless(|info| node.admission.keeps(&info.peer));
+    if placement.is_lifted {
         node.transport.use_call_backs();
         // A call-back that stands in for a former address would keep dialling that address.
         let addresses = node.addresses.borrow().clone();
@@ -74,9 +71,11 @@ pub(crate) fn found_group(node: &CoreNode, placement: &Placement, shard: Shard) 
 /// Gives a shard the rules of a placement. Every holder needs them before it is elected, because a leader takes
 /// proposals at once.
 pub(crate) fn obey(shard: &Shard, placement: &Placement) {
-    shard.has_level(placement.level);
     shard.proposals.demand_fence(placement.fence_of(shard.id()));
     shard.proposals.takes_members_only(!placement.replicas.is_empty());
+    if placement.is_lifted {
+        shard.open_gate();
+    }
 }
 
 /// Warns if this process has created the root of a node that the cluster knew with another one.
@@ -126,8 +125,7 @@ pub(crate) async fn confirm_placement(node: Rc<CoreNode>) {
     let mut is_marked = node.root.stat_name(PLACED).await.is_ok();
     while node.parts.index == 0 && !node.is_stopping() {
         let changed = node.placed.notified();
-        let is_placed =
-            node.admission.placement().map(|now| now.level >= Level::SHARDS && !now.replicas.is_empty());
+        let is_placed = node.admission.placement().map(|now| now.is_lifted && !now.replicas.is_empty());
         if let Some(is_placed) = is_placed.filter(|is_placed| *is_placed != is_marked) {
             let done = match is_placed {
                 true => shard_generation::write(&node.root, PLACED, Vec::new()).await,

@@ -11,11 +11,14 @@ use super::placement::Placement;
 use crate::base::ids::{GroupId, Incarnation, NodeId};
 use crate::base::limits::NODES_MAX;
 use crate::net::transport::{PeerIdentity, RefusedCode};
-use crate::state::cluster::Level;
 use crate::uring::Notify;
 
-/// Oldest protocol version of the builds that support level 2.
-const PROTOCOL_OF_LEVEL_2: u16 = 2;
+/// End of each message about a node whose build is too old.
+pub(crate) const OLDER_VERSION: &str = concat!(
+    "runs an older version than the cluster allows; install version ",
+    env!("CARGO_PKG_VERSION"),
+    " there"
+);
 
 /// Incarnation that has answered at a node's address where the cluster knew another one. Recording it retires the known
 /// one for good. So it counts only until the known one answers again, or is replaced by a third.
@@ -40,6 +43,12 @@ pub(crate) struct PeerAdmission {
     /// Latest nodes that were about to be added, with their addresses. A dial can outlast the request that began it.
     applicants: RefCell<Vec<(NodeId, SocketAddr)>>,
     returning: RefCell<BTreeMap<NodeId, Returned>>,
+    /// Returning node that is being asked for its build.
+    questioned: Cell<Option<(NodeId, Incarnation)>>,
+    /// Oldest protocol version of a member. It never falls.
+    protocol_min: Cell<u8>,
+    /// Members that were refused for the age of their build, and have not been admitted since.
+    older: RefCell<BTreeSet<NodeId>>,
     /// Voters of the shards' groups, on the core of the cluster group.
     voters: RefCell<BTreeMap<GroupId, BTreeSet<NodeId>>>,
     /// A peer was refused that may have become a member in the meantime.
@@ -59,6 +68,9 @@ impl PeerAdmission {
             joining: RefCell::default(),
             applicants: RefCell::default(),
             returning: RefCell::default(),
+            questioned: Cell::default(),
+            protocol_min: Cell::default(),
+            older: RefCell::default(),
             voters: RefCell::default(),
             turned_away: Cell::new(false),
             knocked: Notify::default(),
@@ -73,13 +85,21 @@ impl PeerAdmission {
             let asks = peer.cluster.is_none() && !peer.dialled;
             return if asks { Ok(()) } else { Err(RefusedCode::UnknownNode) };
         };
-        let admitted = self.knows(node, peer.incarnation).and_then(|()| self.check_version(peer));
+        if self.is_older(peer) {
+            self.note_older(node);
+            return Err(RefusedCode::Version);
+        }
+        if peer.dialled && self.questioned.get() == Some((node, peer.incarnation)) {
+            return Ok(());
+        }
+        let admitted = self.knows(node, peer.incarnation);
         if !peer.dialled && self.placement.borrow().is_none() && !self.first.contains(&node) {
             self.called.set(true);
             self.knocked.notify();
         }
         if admitted.is_ok() {
             self.returning.borrow_mut().remove(&node);
+            self.older.borrow_mut().remove(&node);
         }
         if admitted.is_err() && !peer.dialled {
             self.turned_away.set(true);
@@ -105,7 +125,7 @@ impl PeerAdmission {
     }
 
     /// Returns whether a node with this incarnation is admitted now.
-    pub(crate) fn knows(&self, node: NodeId, life: Incarnation) -> Result<(), RefusedCode> {
+    fn knows(&self, node: NodeId, life: Incarnation) -> Result<(), RefusedCode> {
         let known = match &*self.placement.borrow() {
             Some(placement) => placement.admits(node, life),
             None => Ok(()),
@@ -116,13 +136,35 @@ impl PeerAdmission {
         known
     }
 
-    /// Refuses a node whose build does not support the cluster's level: it could not read its log or its snapshots.
-    fn check_version(&self, peer: &PeerIdentity) -> Result<(), RefusedCode> {
-        let level = self.placement.borrow().as_ref().map_or(Level::FIRST, |placement| placement.level);
-        match level > Level::FIRST && peer.version < PROTOCOL_OF_LEVEL_2 {
-            true => Err(RefusedCode::Version),
-            false => Ok(()),
+    /// Returns whether the connection of a peer may stay.
+    pub(crate) fn keeps(&self, peer: &PeerIdentity) -> bool {
+        peer.node.is_none_or(|node| !self.is_older(peer) && self.knows(node, peer.incarnation).is_ok())
+    }
+
+    /// Returns whether a peer's build could not read the logs and snapshots of this node.
+    fn is_older(&self, peer: &PeerIdentity) -> bool {
+        peer.version < self.protocol_min.get().into()
+    }
+
+    pub(crate) fn demand_protocol(&self, version: u8) {
+        self.protocol_min.set(self.protocol_min.get().max(version));
+    }
+
+    pub(crate) fn note_older(&self, node: NodeId) {
+        let mut older = self.older.borrow_mut();
+        if older.len() < NODES_MAX && older.insert(node) {
+            tracing::warn!("node {node} {OLDER_VERSION}");
         }
+    }
+
+    /// Returns the nodes that were refused for the age of their build.
+    pub(crate) fn older(&self) -> BTreeSet<NodeId> {
+        self.older.borrow().clone()
+    }
+
+    /// Lets this core dial a returning node that the cluster does not know yet, or with `None` no longer.
+    pub(crate) fn question(&self, returning: Option<(NodeId, Incarnation)>) {
+        self.questioned.set(returning);
     }
 
     pub(crate) fn placement(&self) -> Option<Arc<Placement>> {
@@ -131,6 +173,7 @@ impl PeerAdmission {
 
     pub(crate) fn place(&self, placement: Arc<Placement>) {
         self.never_placed.borrow_mut().retain(|node| !placement.admits_some(*node));
+        self.demand_protocol(placement.protocol_min);
         self.placement.replace(Some(placement));
         self.placed.notify();
     }
@@ -227,7 +270,8 @@ mod tests {
             leaving,
             shards: 1,
             founder: None,
-            level: Level::FIRST,
+            is_lifted: true,
+            protocol_min: 2,
             fences: Default::default(),
             replicas: Arc::default(),
             departing: BTreeMap::new(),
@@ -252,6 +296,22 @@ mod tests {
         assert!(admission.returning().borrow().is_empty(), "the member's own root has answered since");
     }
 
+    /// An older build on an empty disk was taken for the member that returns, and got a vote.
+    #[test]
+    fn an_older_build_is_refused_by_its_version_whatever_its_root_and_whatever_state_is_replayed() {
+        let admission = PeerAdmission::new(BTreeSet::new());
+        admission.place(placement());
+        assert!(admission.keeps(&peer(1, true)));
+        admission.place(Arc::new(Placement { protocol_min: 3, ..Placement::clone(&placement()) }));
+        admission.place(placement());
+        assert!(!admission.keeps(&peer(1, true)));
+        let emptied = PeerIdentity { incarnation: Incarnation([8; 16]), ..peer(1, true) };
+        assert_eq!(admission.admit(&emptied), Err(RefusedCode::Version));
+        assert_eq!(admission.older(), BTreeSet::from([NodeId(1)]));
+        assert_eq!(admission.admit(&PeerIdentity { version: 3, ..peer(1, true) }), Ok(()));
+        assert!(admission.older().is_empty());
+    }
+
     #[test]
     fn before_there_is_a_cluster_every_proven_node_is_admitted_and_then_members_and_expected_nodes() {
         let admission = PeerAdmission::new(BTreeSet::from([NodeId(1)]));
@@ -268,11 +328,6 @@ mod tests {
         admission.expect(NodeId(4), ([10, 0, 0, 4], 7400).into());
         assert_eq!(admission.admit(&peer(4, true)), Ok(()));
         admission.expect_no_more(NodeId(4));
-        let old = PeerIdentity { version: 1, ..peer(1, false) };
-        assert_eq!(admission.admit(&old), Ok(()), "the cluster has level 1");
-        admission.place(Arc::new(Placement { level: Level(2), ..Placement::clone(&placement()) }));
-        assert_eq!(admission.admit(&old), Err(RefusedCode::Version));
-        assert_eq!(admission.admit(&peer(1, false)), Ok(()));
         assert_eq!(admission.admit(&peer(4, false)), Err(RefusedCode::UnknownNode));
         assert!(admission.turned_away.get());
     }

@@ -57,7 +57,7 @@ impl FactsHeard {
             for (node, member) in members.iter().filter(|(node, _)| **node != group.node()) {
                 match group.facts_of(*node, member, ANSWER_TIMEOUT).await {
                     Ok(facts) => drop(self.0.borrow_mut().insert(*node, facts)),
-                    // An older build does not know the question.
+                    // The member cannot look at its disk, and asking it sooner does not help.
                     Err(CallError::Refused { .. }) => {}
                     Err(_) => is_complete &= self.0.borrow().contains_key(node),
                 }

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -30,6 +31,9 @@ pub(crate) const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// operator may go back to the old build.
 const REST: Nanos = Nanos::from_secs(24 * 60 * 60);
 
+/// Level of each member, or the reason for which it has told none.
+pub(crate) type Answers = BTreeMap<NodeId, Result<MemberLevel, String>>;
+
 /// Links of this node, which may hold the level back.
 pub(crate) struct Links {
     pub(crate) config: Arc<NodeConfig>,
@@ -42,32 +46,21 @@ pub(crate) struct LevelKeeper {
     root: Dir,
     identity: Cell<Identity>,
     links: Links,
-    /// Highest level that this node takes part in. It is lower than `Level::BUILD` only in simulations.
+    /// Highest level that this node takes part in. It is lower than `Level::BUILD` only in tests.
     pub(crate) supported: Level,
-    /// Whether this node raises the level of a cluster that it founds. False only in simulations.
-    raises_new: bool,
-    /// Whether this node has founded the cluster, and is raising its level now.
-    pub(crate) is_raising: Cell<bool>,
     heard: RefCell<BTreeMap<NodeId, String>>,
     writing: Semaphore,
 }
 
 impl LevelKeeper {
-    pub(crate) fn new(
-        root: Dir,
-        identity: Identity,
-        links: Links,
-        supported: Level,
-        raises_new: bool,
-    ) -> Rc<Self> {
+    pub(crate) fn new(root: Dir, identity: Identity, links: Links, supported: Level) -> Rc<Self> {
         let identity = Cell::new(identity);
         let writing = Semaphore::new(1);
-        let (is_raising, heard) = Default::default();
-        Rc::new(Self { root, identity, links, supported, raises_new, is_raising, heard, writing })
+        Rc::new(Self { root, identity, links, supported, heard: RefCell::default(), writing })
     }
 
-    pub(crate) fn raises_new(&self) -> bool {
-        self.raises_new
+    pub(crate) fn promised(&self) -> Level {
+        self.identity.get().level
     }
 
     /// Serves the other members' questions, and raises the level once every member has run a newer build for a day.
@@ -77,21 +70,27 @@ impl LevelKeeper {
         admission: &Rc<PeerAdmission>,
         reporter: ProblemReporter,
     ) {
-        if self.supported > Level::FIRST {
-            let keeper = Rc::clone(self);
-            group.serve_level(Rc::new(move |level| {
-                let keeper = Rc::clone(&keeper);
-                Box::pin(async move { keeper.promise(level).await })
-            }));
-        }
-        let watch = Rc::clone(self).watch(group.clone(), Rc::clone(admission), reporter);
-        drop(Core::current().spawn(Priority::Urgent, watch));
+        let keeper = Rc::clone(self);
+        group.serve_level(Rc::new(move |level| {
+            let keeper = Rc::clone(&keeper);
+            Box::pin(async move { keeper.promise(level).await })
+        }));
+        let core = Core::current();
+        drop(core.spawn(Priority::Urgent, Rc::clone(self).follow(group.clone(), reporter)));
+        drop(core.spawn(Priority::Urgent, Rc::clone(self).watch(group.clone(), Rc::clone(admission))));
     }
 
-    /// Promises a level durably, and returns what this node has promised.
-    async fn promise(&self, level: Level) -> Result<MemberLevel, String> {
+    /// Promises a level durably, and returns what this node has promised. `Level::FIRST` asks for no promise.
+    pub(crate) async fn promise(&self, level: Level) -> Result<MemberLevel, String> {
         if level > self.supported {
             return Err(format!("this node's build has level {}, not {level}", self.supported));
+        }
+        let level = if level == Level::FIRST { Level::NONE } else { level };
+        if level > self.promised() && level < Level::PREVIOUS {
+            return Err(format!(
+                "this node's version joins no cluster of level {level}; upgrade that cluster to version 0.1.19 or \
+                 later first, and raise its level"
+            ));
         }
         self.writing.room().await;
         let _writing = self.writing.take();
@@ -101,15 +100,11 @@ impl LevelKeeper {
         }
         let before = self.identity.get();
         let identity = before.promise(&self.root, level).await.map_err(|error| error.to_string())?;
-        if identity.level > before.level {
-            let level = identity.level;
-            let before = before.level;
-            tracing::info!(%level, "this node has promised the level: builds of level {before} refuse its root");
-        }
+        tell_promise(&before, &identity);
         self.identity.set(identity);
         self.links.transport.secrets().plain.keep(identity.level == KEEPING_LEVEL);
         let supported = if obstacle.is_some() { KEEPING_LEVEL } else { self.supported };
-        Ok(MemberLevel { supported, promised: identity.level, obstacle })
+        Ok(MemberLevel { supported, promised: identity.level.max(Level::FIRST), obstacle })
     }
 
     /// Returns why this node cannot promise a level above 19, with the remedy.
@@ -131,12 +126,28 @@ impl LevelKeeper {
         }
     }
 
-    async fn watch(
-        self: Rc<Self>,
-        group: Group<ClusterState>,
-        admission: Rc<PeerAdmission>,
-        reporter: ProblemReporter,
-    ) {
+    /// Promises the cluster's level, if this node has joined after the promises or has a new root.
+    async fn follow(self: Rc<Self>, group: Group<ClusterState>, reporter: ProblemReporter) {
+        let agreed = || group.machine().borrow().level();
+        let is_due = || agreed() > self.promised() && (Level::PREVIOUS..=self.supported).contains(&agreed());
+        let has_stopped = || group.watermarks().role == GroupRole::Stopped;
+        loop {
+            group.changed().until(|| (is_due() || has_stopped()).then_some(())).await;
+            if has_stopped() {
+                return;
+            }
+            // A replay goes through earlier levels, and a root that promises 19 keeps its plain links.
+            if group.read_barrier(ANSWER_TIMEOUT).await.is_ok() && is_due() {
+                let failed = self.promise(agreed()).await.err();
+                reporter.set(failed.map(|why| Problem::unwritable("the cluster's level", &why)));
+            }
+            if is_due() {
+                sleep(ANSWER_TIMEOUT).await;
+            }
+        }
+    }
+
+    async fn watch(self: Rc<Self>, group: Group<ClusterState>, admission: Rc<PeerAdmission>) {
         let mut ready_since = None;
         loop {
             sleep(QUERY_INTERVAL).await;
@@ -144,11 +155,6 @@ impl LevelKeeper {
                 return;
             }
             let agreed = group.machine().borrow().level();
-            if agreed > self.identity.get().level && agreed <= self.supported {
-                // This node joined after the promises, or its root is new.
-                let failed = self.promise(agreed).await.err();
-                reporter.set(failed.map(|why| Problem::unwritable("the cluster's level", &why)));
-            }
             let Some(due) = Survey::of(&group, &admission).filter(|_| agreed < self.supported) else {
                 ready_since = None;
                 continue;
@@ -171,12 +177,13 @@ impl LevelKeeper {
     /// Returns the highest level that every member supports, if that is higher than the agreed one.
     async fn target(&self, group: &Group<ClusterState>, due: &Survey) -> Result<Level, HeldBack> {
         let levels = self.ask(group, due, Level::FIRST).await;
-        let lowest = levels.iter().filter_map(|(_, level)| Some(level.as_ref().ok()?.supported)).min();
+        let lowest = levels.values().flatten().map(|level| level.supported).min();
         let lowest = lowest.unwrap_or(due.agreed).min(self.supported);
-        let is_old =
-            levels.iter().any(|(_, level)| level.as_ref().is_ok_and(|level| level.supported <= due.agreed));
+        let is_high =
+            |level: &MemberLevel| level.supported > due.agreed && level.supported >= Level::PREVIOUS;
+        let is_old = !levels.values().flatten().all(is_high);
         let low = levels.into_iter().filter_map(|(node, level)| match level {
-            Ok(level) if level.supported > due.agreed => None,
+            Ok(level) if is_high(&level) => None,
             Ok(MemberLevel { obstacle: Some(why), .. }) | Err(why) => Some((node, why)),
             Ok(level) => Some((node, format!("its build has level {}", level.supported))),
         });
@@ -201,12 +208,7 @@ impl LevelKeeper {
     }
 
     /// Asks every member for its highest level, and for the promise of `promise`.
-    async fn ask(
-        &self,
-        group: &Group<ClusterState>,
-        due: &Survey,
-        promise: Level,
-    ) -> Vec<(NodeId, Result<MemberLevel, String>)> {
+    pub(crate) async fn ask(&self, group: &Group<ClusterState>, due: &Survey, promise: Level) -> Answers {
         let core = Core::current();
         let asked: Vec<_> = due
             .members
@@ -226,7 +228,7 @@ impl LevelKeeper {
                 })
             })
             .collect();
-        let mut levels = Vec::new();
+        let mut levels = Answers::new();
         for one in asked {
             levels.extend(one.await);
         }
@@ -239,6 +241,13 @@ pub(crate) struct HeldBack {
     pub(crate) by: BTreeMap<NodeId, String>,
     /// The build of one is too old, or its links are not ready. The others may answer a moment later.
     pub(crate) is_old: bool,
+}
+
+impl fmt::Display for HeldBack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let each: Vec<String> = self.by.iter().map(|(node, why)| format!("node {node}: {why}")).collect();
+        f.write_str(&each.join("; "))
+    }
 }
 
 /// Members that have to promise a level, and the state that names them.
@@ -264,7 +273,14 @@ impl Survey {
     }
 }
 
-/// Commits a command of level 2, if this node leads the group.
+/// Logs a new promise.
+pub(crate) fn tell_promise(before: &Identity, now: &Identity) {
+    if now.level > before.level {
+        tracing::info!(level = %now.level, "this node has promised the level: older builds refuse its root");
+    }
+}
+
+/// Commits a raise of the level, if this node leads the group.
 pub(crate) async fn raise(group: &Group<ClusterState>, command: CommandV2) -> Attempt {
     Attempt::of(group.propose(log_bytes(command), PROPOSE_TIMEOUT).await)
 }

@@ -9,7 +9,7 @@ use crate::base::ids::{Incarnation, NodeId, ShardId};
 use crate::net::transport::RefusedCode;
 use crate::raft::Member;
 use crate::state::cluster::{
-    ClusterState, LeaseId, LeaseKind, Level, NodeDirectory, NodeRecord, Replica, ReplicaState, Role,
+    ClusterState, LeaseId, LeaseKind, NodeDirectory, NodeRecord, Replica, ReplicaState, Role,
     ShardGenerations, ShardReplicas,
 };
 use crate::state::manifest::{Fence, Right};
@@ -58,8 +58,10 @@ pub(crate) struct Placement {
     /// Node that founds the shards' groups, with its incarnation. It is the first node, as long as its record is
     /// unchanged since the bootstrap.
     pub(crate) founder: Option<(NodeId, Incarnation)>,
-    /// Level of the cluster.
-    pub(crate) level: Level,
+    /// Whether the cluster has a level at which it runs.
+    pub(crate) is_lifted: bool,
+    /// Oldest protocol version of a member.
+    pub(crate) protocol_min: u8,
     /// Fence that the leases demand of each shard.
     pub(crate) fences: Arc<[Fence]>,
     /// Replicas of each shard. Empty while every node holds every shard.
@@ -103,7 +105,8 @@ impl Placement {
             leaving,
             shards,
             founder,
-            level: state.level(),
+            is_lifted: state.is_lifted(),
+            protocol_min: state.level().protocol(),
             fences,
             replicas,
             departing,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::state::cluster::{
-    ClusterState, Conditions, LeaseId, LeaseKind, MovePlan, ReplicaChange, ReplicaState,
+    ClusterState, Conditions, LeaseId, LeaseKind, MovePlan, MoveReason, ReplicaChange, ReplicaState,
 };
 use crate::uring::Core;
 
@@ -20,6 +20,8 @@ pub(crate) struct PlacingBoard(RefCell<State>);
 
 #[derive(Debug, Default)]
 struct State {
+    /// Whether this process has lifted its root, and not all members have answered since.
+    awaits_all: bool,
     surveyed: Option<Conditions>,
     conditions: Option<(Nanos, Conditions)>,
     /// Latest plan, with the state and the conditions that it follows from.
@@ -31,6 +33,21 @@ struct State {
 }
 
 impl PlacingBoard {
+    /// Holds the moves for balance until all members have answered. Older builds placed the shards by a hash, so many
+    /// may be due after a lift, and none of them is urgent.
+    pub(crate) fn await_all(&self) {
+        self.0.borrow_mut().awaits_all = true;
+    }
+
+    /// Takes the changes out that `await_all` holds. A member that is to be replaced ends the wait.
+    pub(crate) fn defer_balance(&self, conditions: &Conditions, due: &mut Vec<ReplicaChange>) {
+        let awaits_all = &mut self.0.borrow_mut().awaits_all;
+        *awaits_all &= conditions.silent.iter().any(|node| !conditions.away.contains(node));
+        if *awaits_all {
+            due.retain(|one| one.to != Some(ReplicaState::Copying) || one.reason != MoveReason::Balance);
+        }
+    }
+
     /// Notes the conditions that the members have told this node, while it leads the cluster.
     pub(crate) fn set_surveyed(&self, conditions: Option<Conditions>) {
         self.0.borrow_mut().surveyed = conditions;

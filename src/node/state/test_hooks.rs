@@ -8,7 +8,6 @@ use super::core_parts::group_config;
 use crate::base::config::RaftConfig;
 use crate::base::ids::ShardId;
 use crate::base::limits::{DERIVE_PAGE_ENTRIES, LOOK_FIRST_RECORDS};
-use crate::base::wire::{PROTOCOL, PROTOCOL_MIN};
 use crate::net::transfer::Limits;
 use crate::net::transport::Transport;
 use crate::raft::{Group, GroupConfig, Hook};
@@ -55,14 +54,9 @@ pub trait Watch {
         config
     }
 
-    /// Returns the highest level of the cluster that the node takes part in, as if its build were an older one.
+    /// Returns the highest level of the cluster that the node takes part in, as if its build were the last release.
     fn supported_level(&self) -> Level {
         Level::BUILD
-    }
-
-    /// Returns whether the founder of a cluster raises its level at once.
-    fn raises_new_level(&self) -> bool {
-        false
     }
 
     /// Returns the fault that the stores of the node have.
@@ -189,15 +183,6 @@ impl Hooks {
         config
     }
 
-    /// Returns whether the node raises the level of a cluster that it founds.
-    pub(crate) fn raises_new_level(&self) -> bool {
-        #[cfg(feature = "sim")]
-        if let Some(watch) = &self.watch {
-            return watch.raises_new_level();
-        }
-        true
-    }
-
     /// Returns the highest level of the cluster that the node takes part in.
     pub(crate) fn supported_level(&self) -> Level {
         #[cfg(feature = "sim")]
@@ -211,11 +196,6 @@ impl Hooks {
         Level::BUILD
     }
 
-    /// Returns the newest protocol version of the node's connections.
-    pub(crate) fn protocol(&self) -> u8 {
-        if self.supported_level() == Level::FIRST { PROTOCOL_MIN } else { PROTOCOL }
-    }
-
     /// Locks a shard's store.
     pub(crate) async fn lock_store(&self, options: StoreOptions) -> Result<LockedStore, OpenError> {
         let locked = Store::lock(options).await?;
@@ -227,10 +207,9 @@ impl Hooks {
     }
 }
 
-/// Returns the level in the variable `RINGWAY_LEVEL`. Tests with real processes act as an older build with it, or try a
-/// level before the build has it.
+/// Returns the level in the variable `RINGWAY_LEVEL`. Tests with real processes act as the last release with it.
 #[cfg(feature = "sim")]
 fn level_of_environment() -> Option<Level> {
     let level = Level(std::env::var("RINGWAY_LEVEL").ok()?.parse().ok()?);
-    (Level::FIRST..=Level::READ).contains(&level).then_some(level)
+    (Level::PREVIOUS..=Level::BUILD).contains(&level).then_some(level)
 }

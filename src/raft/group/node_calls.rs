@@ -2,8 +2,7 @@
 //! - A member tells another one its own address.
 //! - A member asks for another one's level: what its build can do, and what it has promised (decision D21).
 //! - A member asks for another one's version and disk.
-//! - A member asks something about the cluster. This module does not interpret the question. The call exists from level
-//!   5 on; older builds refuse it.
+//! - A member asks something about the cluster. This module does not interpret the question.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -25,8 +24,6 @@ use super::handle::Group;
 /// Callback for the address that a member tells.
 pub type OnAddress = Rc<dyn Fn(NodeId, SocketAddr)>;
 
-/// Start of the refusal of a call that a member's build does not know. It is the same since the first release.
-const UNKNOWN_CALL: &str = "there is no call ";
 /// Longest text of an obstacle.
 const OBSTACLE_BYTES_MAX: usize = 1024;
 
@@ -86,7 +83,7 @@ impl<M: Machine> Group<M> {
             .map(drop)
     }
 
-    /// Serves `Group::level_of` from now on. Without this, the node answers as a build of level 1.
+    /// Serves `Group::level_of` from now on.
     pub fn serve_level(&self, promise: PromiseLevel) {
         self.server().0.node_calls.promise_level.replace(Some(promise));
     }
@@ -106,21 +103,16 @@ impl<M: Machine> Group<M> {
             let promised = self.server().0.node_calls.promise_level(promise).await;
             return promised.map_err(|text| CallError::Refused { text });
         }
-        match self.call_member(node, member, Call::Level, write_level(promise), within).await {
-            Ok(answer) => read_member_level(&answer).map_err(CallError::Answer),
-            Err(CallError::Refused { text }) if text.starts_with(UNKNOWN_CALL) => {
-                Ok(MemberLevel { supported: Level::FIRST, promised: Level::FIRST, obstacle: None })
-            }
-            Err(error) => Err(error),
-        }
+        let answer = self.call_member(node, member, Call::Level, write_level(promise), within).await?;
+        read_member_level(&answer).map_err(CallError::Answer)
     }
 
-    /// Answers the other members by `tell` from now on. Without this, the node refuses the question as older builds do.
+    /// Answers the other members by `tell` from now on.
     pub fn serve_facts(&self, tell: TellFacts) {
         self.server().0.node_calls.tell_facts.replace(Some(tell));
     }
 
-    /// Returns the facts of a node. An older build does not know the call and refuses it.
+    /// Returns the facts of a node.
     ///
     /// # Errors
     /// `CallError`.
@@ -134,7 +126,7 @@ impl<M: Machine> Group<M> {
         read_facts(&answer).map_err(CallError::Answer)
     }
 
-    /// Answers the questions of the other members from now on. Without this, the node refuses them as older builds do.
+    /// Answers the questions of the other members from now on.
     pub fn serve_questions(&self, answer: Answer) {
         self.server().0.node_calls.answer.replace(Some(answer));
     }
@@ -167,7 +159,7 @@ impl<M: Machine> Group<M> {
         self.rpc_pool().call(id, member, ChannelUse::Snapshots, Call::Query, question, within).await
     }
 
-    /// Returns whether a member answers in this group, at any level of the cluster.
+    /// Returns whether a member answers in this group.
     pub async fn answers(&self, to: (NodeId, &Member), within: Nanos) -> bool {
         self.call_member(to.0, to.1, Call::LogState, Vec::new(), within).await.is_ok()
     }
@@ -211,7 +203,7 @@ impl NodeCalls {
     /// Makes this node promise a level.
     async fn promise_level(&self, level: Level) -> Result<MemberLevel, String> {
         let promise = self.promise_level.borrow().clone();
-        let promise = promise.ok_or_else(|| format!("{UNKNOWN_CALL}{}", Call::Level.number()))?;
+        let promise = promise.ok_or("this group has no level")?;
         promise(level).await
     }
 

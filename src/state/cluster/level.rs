@@ -2,13 +2,19 @@
 
 use std::fmt;
 
+use crate::base::wire::PROTOCOL;
+
 /// Level of a cluster, or highest level of a build. A build reads everything of its level and of all earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// Level of every new cluster, and of the first release.
+    /// Promise of a root that this build has made, until it knows its cluster. Older builds refuse such a root.
+    pub const NONE: Self = Self(0);
+    /// Level of the first release, and of every cluster at its founding.
     pub const FIRST: Self = Self(1);
+    /// Level of the last release, and the lowest one at which a cluster runs.
+    pub const PREVIOUS: Self = Self(19);
     /// Highest level of this build.
     pub const BUILD: Self = Self(20);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
@@ -59,6 +65,14 @@ impl Level {
     pub const TEAMS: Self = Self(19);
     /// Level from which on no link beyond loopback is plain without a permission.
     pub const SAFE_DEFAULTS: Self = Self(20);
+}
+
+impl Level {
+    /// Returns the newest protocol version of the builds of this level, or of the last release below that.
+    #[must_use]
+    pub fn protocol(self) -> u8 {
+        if self >= Self::BUILD { PROTOCOL } else { PROTOCOL - 1 }
+    }
 }
 
 impl Default for Level {

@@ -1,4 +1,4 @@
-//! Rendezvous hashing with zones. It chooses the voters of the cluster group, and below level 11 the nodes of a shard.
+//! Rendezvous hashing with zones. It chooses the voters of the cluster group.
 //!
 //! Each pair of an item and a node has a fixed weight, and the nodes with the highest weights are chosen. A node that
 //! joins or leaves therefore moves only the items that it takes over or gives up. Different zones come first.

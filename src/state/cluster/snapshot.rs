@@ -177,6 +177,7 @@ impl ClusterState {
         };
         let level = self.level.0;
         let buffer = archive_buffer(0);
+        // A replay goes through earlier levels, and version 0.1.19 reads their snapshots only in their own formats.
         let (version, bytes) = if self.level >= Level::SHARDS {
             let duties = self.duties.record();
             let placements = self.placements.record();
@@ -231,7 +232,7 @@ impl ClusterState {
         check(header.ordinal == 0 && header.last, "a cluster's snapshot has one part")?;
         let is_first = header.version == SNAPSHOT_VERSION;
         check((level == Level::FIRST.0) == is_first, "the format follows from the level")?;
-        check(Level(level) <= Level::READ, "the cluster's level is one that this program knows")?;
+        check(Level(level) <= Level::BUILD, "the cluster's level is one that this program knows")?;
         check(founding.is_none() || Level(level) >= Level::FOUNDING, "a founding has an id from level 9 on")?;
         let state = Self { level: Level(level), founding, ..restore(LogIndex(header.index), state)? };
         let broken = |rule| SnapshotError::Rule { rule };

@@ -1,4 +1,4 @@
-//! Tests of the placement by the disks, from level 19 on.
+//! Tests of the placement by the disks.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Tests of the placement from level 11 on: even numbers, assignments, and moves that hold no slot.
+//! Tests of the placement: even numbers, assignments, and moves that hold no slot.
 
 use std::collections::BTreeSet;
 
@@ -243,22 +243,6 @@ fn long_with_1024_shards_on_64_nodes_a_join_or_a_loss_moves_one_share() {
     model.settle();
     assert_eq!(model.remove(7), Outcome::Applied);
     assert_even(&model.loads());
-}
-
-#[test]
-fn an_upgrade_keeps_the_hash_until_the_level_rises_and_then_moves_only_the_excess() {
-    let mut model = Model::new(8, 64);
-    model.rules(|rules| PlacementRules { copies: 3, ..rules });
-    model.settle();
-    assert_eq!(model.assign(0, 1, true), Outcome::Refused(Refusal::Undecodable));
-    model.raise(Level(10));
-    assert_eq!(model.missing(), 0);
-    let excess: usize = model.loads().iter().map(|load| load.saturating_sub(24)).sum();
-    model.raise(Level::SHARDS);
-    assert!(excess > 0);
-    assert_eq!(model.missing(), excess);
-    model.settle();
-    assert_eq!(model.loads(), [24; 8]);
 }
 
 #[test]

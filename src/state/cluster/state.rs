@@ -92,6 +92,18 @@ impl ClusterState {
         self.nodes.values().next().filter(|_| self.is_as_founded()).map(|first| &first.record)
     }
 
+    /// Returns whether the cluster has a level at which it runs.
+    #[must_use]
+    pub fn is_lifted(&self) -> bool {
+        self.level >= Level::PREVIOUS
+    }
+
+    /// Returns whether a single shard can be recovered. That is false only in a root that was never lifted.
+    #[must_use]
+    pub fn has_shard_generations(&self) -> bool {
+        self.level >= Level::SHARDS
+    }
+
     /// Returns whether the nodes are those of the bootstrap, unchanged.
     #[must_use]
     pub fn is_as_founded(&self) -> bool {

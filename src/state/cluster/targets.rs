@@ -9,8 +9,7 @@ use super::assignments::AssignmentObstacle;
 use super::conditions::Conditions;
 use super::duty::NodePlan;
 use super::lease::LeaseId;
-use super::level::Level;
-use super::placement::{Place, choose, weight};
+use super::placement::weight;
 use super::replicas::{MoveReason, Replica, ReplicaState};
 use super::space::Fills;
 use super::spread::{BARRED, COST_BEGUN, Item, spread};
@@ -54,7 +53,7 @@ struct Candidate {
 }
 
 impl Candidate {
-    /// Returns the rule that keeps a shard from this node at every level.
+    /// Returns the rule that keeps a shard from this node.
     fn check(&self, shard: ShardId, replica: Option<&Replica>) -> Result<(), AssignmentObstacle> {
         let plan = &self.plan;
         let holds = replica.is_some_and(|replica| replica.state == ReplicaState::Present);
@@ -93,8 +92,6 @@ impl ClusterState {
         let mut obstacles = Vec::new();
         let chosen: Vec<BTreeSet<NodeId>> = if copies == 0 {
             self.shards().map(|_| self.holders().collect()).collect()
-        } else if self.level() < Level::SHARDS {
-            self.shards().map(|shard| self.hashed(shard, &all, copies)).collect()
         } else {
             let mut items: Vec<Item> = self
                 .shards()
@@ -133,13 +130,6 @@ impl ClusterState {
 
     fn replica(&self, shard: ShardId, node: NodeId) -> Option<&Replica> {
         self.placements().shards().get(&shard)?.get(&node)
-    }
-
-    fn hashed(&self, shard: ShardId, all: &[Candidate], copies: usize) -> BTreeSet<NodeId> {
-        let able = all.iter().filter(|one| one.check(shard, self.replica(shard, one.node)).is_ok());
-        let places: Vec<Place<'_>> =
-            able.map(|one| Place { node: one.node, zone: &one.plan.zone, is_preferred: false }).collect();
-        choose(u64::from(shard.0), &places, copies)
     }
 
     /// Returns the costs and the assignments of a shard. Of too many assignments, those of an operator count first, and

@@ -340,7 +340,7 @@ fn the_level_rises_once_and_only_if_no_node_has_changed_since_the_promises() {
     assert_eq!((state.level(), state.nodes_changed()), (Level(2), changed));
     let bytes = state.snapshot();
     assert_eq!(ClusterState::install(&bytes), Ok(state.clone()));
-    state.level = Level(Level::READ.0 + 1);
+    state.level = Level(Level::BUILD.0 + 1);
     assert!(ClusterState::install(&state.snapshot()).is_err(), "a newer build wrote it");
 }
 

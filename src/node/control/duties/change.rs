@@ -5,13 +5,13 @@ use super::member_report::reports;
 use super::offers::{choice, gather_offers};
 use super::send::check_member;
 use crate::base::ids::{Nanos, NodeId, ShardId};
-use crate::node::control::level::reach_level;
 use crate::node::control::question::{commit_current, lease_command};
+use crate::node::migrate::gate;
 use crate::node::state::control::Control;
 use crate::raft::CommandFormat;
 use crate::shard::types::duties::{DutyChange, DutyError, PlanChange};
 use crate::state::cluster::{
-    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Unfit, Way,
+    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, NodePlan, Unfit, Way,
 };
 use crate::uring::{Core, deadline};
 
@@ -33,7 +33,7 @@ pub(crate) async fn change_duties(
     if let Some(shard) = shard.filter(|shard| shard.0 >= control.parts.config.shards) {
         return Err(DutyError::Refused { why: format!("there is no shard {shard}") });
     }
-    reach_level(control, if shard.is_some() { Level::SHARDS } else { Level::DUTIES }, until).await?;
+    gate::pass(&control.group, until).await?;
     let v5 = |command: CommandV5| (CommandFormat::V5, command.encode());
     match change {
         DutyChange::Plan(of, change) => {
@@ -215,7 +215,7 @@ pub(crate) async fn fix_bucket_shards(
     let machine = control.group.machine();
     let fixed = || Some(machine.borrow().bucket_shards().to_vec()).filter(|fixed| !fixed.is_empty());
     if fixed().is_none() {
-        reach_level(control, Level::BUCKETS, until).await?;
+        gate::pass(&control.group, until).await?;
         // A node that starts tells the cluster its engines' directories at the same time.
         let own = control.group.node();
         let assigned = &control.parts.assigned;

@@ -23,7 +23,7 @@ use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{Group, GroupRole};
 use crate::shard::types::duties::ClusterEvent;
 use crate::shard::types::placement::Holders;
-use crate::state::cluster::{ClusterState, Level, MoveReason, Replica, ReplicaState, ShardReplicas};
+use crate::state::cluster::{ClusterState, MoveReason, Replica, ReplicaState, ShardReplicas};
 use crate::uring::{Core, Dir, Notify, Priority, deadline};
 
 /// Interval between two looks while no lease is on.
@@ -70,12 +70,12 @@ async fn watch(keeper: Rc<DutyKeeper>) {
         if role == GroupRole::Stopped {
             return;
         }
-        let (level, has_leases) = {
+        let (is_lifted, has_leases) = {
             let machine = keeper.group.machine();
             let state = machine.borrow();
-            (state.level(), state.duties().has_leases())
+            (state.is_lifted(), state.duties().has_leases())
         };
-        if level < Level::DUTIES {
+        if !is_lifted {
             changed.await;
             continue;
         }

@@ -1,4 +1,4 @@
-//! Problems of a member, as it tells them to another one from level 9 on.
+//! Problems of a member, as it tells them to another one.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use crate::base::problems::{Problem, ProblemKind, Received, Severity};
 use crate::base::wire::{DecodeError, decode_value, encode_value};
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
-use crate::state::cluster::Level;
 use crate::uring::{Core, Priority};
 
 /// Time-out of a member's answer.
@@ -38,15 +37,14 @@ struct Answer {
     problems: Vec<Told>,
 }
 
-/// Asks these members for their problems. Below level 9, only this node tells them.
+/// Asks these members for their problems.
 pub(super) async fn problems_of(
     keeper: &DutyKeeper,
     nodes: impl Iterator<Item = NodeId>,
 ) -> BTreeMap<NodeId, Vec<Problem>> {
     let own = keeper.group.node();
-    let level = keeper.group.machine().borrow().level();
     let mut members = keeper.group.agreed_members();
-    let others = nodes.filter(|node| *node != own && level >= Level::PROBLEMS);
+    let others = nodes.filter(|node| *node != own);
     let ask = |(node, member)| {
         let group = keeper.group.clone();
         Core::current().spawn(Priority::Urgent, async move {

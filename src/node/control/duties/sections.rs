@@ -8,7 +8,7 @@ use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::question::propose_v11;
 use crate::node::state::duty_keeper::DutyKeeper;
-use crate::state::cluster::{CommandV11, Level, Outcome, WRITER_PATIENCE};
+use crate::state::cluster::{CommandV11, Outcome, WRITER_PATIENCE};
 use crate::uring::{Core, Priority, sleep};
 
 /// Pause after this node has told its sections.
@@ -24,8 +24,7 @@ pub(super) fn tell_sections(keeper: &Rc<DutyKeeper>) {
         shard.0 < keeper.parts.config.shards && state.bucket_shards().binary_search(shard).is_err()
     });
     let known = state.cut_shards().filter(|shard| state.sections(*shard).contains(&node));
-    let is_due =
-        state.level() >= Level::CUTS && state.node(node).is_some() && !known.eq(shards.iter().copied());
+    let is_due = state.node(node).is_some() && !known.eq(shards.iter().copied());
     if !is_due || keeper.tells_sections.replace(true) {
         return;
     }
@@ -54,8 +53,6 @@ pub(super) fn untold_sections(keeper: &DutyKeeper) -> Vec<Problem> {
             ("the shard does not exist", "correct the number")
         } else if state.bucket_shards().contains(&shard) {
             ("the shard holds buckets", "give the section another shard")
-        } else if state.level() < Level::CUTS {
-            ("cuts need level 12", "upgrade all members, then run `ringway members raise-level`")
         } else {
             ("the cluster has not noted its section", "the node asks again by itself; see its log")
         };

@@ -8,7 +8,7 @@ use crate::base::problems::{Problem, ProblemKind};
 use crate::node::state::duty_keeper::DutyKeeper;
 use crate::raft::GroupRole;
 use crate::state::cluster::{
-    ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, NoWriter, Offers, ReplicaState, WriterChoice,
+    ClusterState, Health, LeaseId, LeaseKind, LeaseMode, NoWriter, Offers, ReplicaState, WriterChoice,
     WriterSigns,
 };
 
@@ -41,16 +41,6 @@ pub(super) fn vacancy(
     let state_of_holder = match state.holder(id) {
         Some(holder) if has_copy(holder) && answers(holder) => return None,
         Some(holder) if has_copy(holder) => format!("node {holder} holds the lease and does not answer"),
-        Some(holder) if state.level() < Level::SHARDS => {
-            let level = Level::SHARDS.0;
-            let why = format!(
-                "node {holder} holds the lease and has no copy of the shard; leases of single shards need level {level}"
-            );
-            return Some((
-                why,
-                "upgrade all members and raise the level, or run `ringway cluster replicas all`".to_owned(),
-            ));
-        }
         Some(holder) => format!("node {holder} holds the lease and has no copy of the shard"),
         None => "no node holds the lease".to_owned(),
     };

@@ -10,6 +10,7 @@ use crate::node::control::duties::change::change_duties;
 use crate::node::control::keys::{has_plain_links, known_keys};
 use crate::node::control::level::check_newcomer;
 use crate::node::control::placing::vacate::{catch_up, member_error, vacate};
+use crate::node::migrate::gate;
 use crate::node::state::control::Control;
 use crate::raft::Member;
 use crate::shard::types::copies::{CopyReport, RemovalOptions};
@@ -98,6 +99,7 @@ async fn check_link_for_keys(
 }
 
 async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
+    gate::pass(&control.group, until).await.map_err(member_error)?;
     // A removal has caught up before it checked the copies, and must not meet a node that was added since.
     let mut is_current = matches!(change, MemberChange::Remove(_));
     loop {
@@ -132,7 +134,8 @@ async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result
                 let checked = match life {
                     Ok(incarnation) => {
                         let member = Member { address: address.to_string(), incarnation };
-                        check_newcomer(control, id, &member).await.map(|()| incarnation)
+                        let promised = check_newcomer(&control.group, id, &member).await;
+                        promised.map(|()| incarnation).map_err(|why| why.to_string())
                     }
                     Err(why) => Err(why.to_string()),
                 };

@@ -3,20 +3,18 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::rc::Rc;
 
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{ClusterId, Incarnation, Nanos, NodeId, ShardId};
-use crate::base::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
+use crate::base::limits::DIAL_BACKOFF_MAX;
 use crate::net::transport::{DialError, Peer, RefusedCode};
-use crate::node::control::level::raise_level;
 use crate::node::control::question::commit_as;
 use crate::node::state::control::Control;
 use crate::node::state::founding::Founding;
 use crate::raft::{CommandFormat, Group, GroupRole, Member};
 use crate::shard::types::error::{BootstrapError, OpenError};
-use crate::state::cluster::{ClusterState, CommandV9, Level};
-use crate::uring::{Core, Priority, deadline, sleep, timeout};
+use crate::state::cluster::{ClusterState, CommandV9};
+use crate::uring::{Core, deadline, sleep, timeout};
 
 /// Pause between attempts to reach a member or a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
@@ -33,7 +31,7 @@ const LISTEN: Nanos = DIAL_BACKOFF_MAX.plus(Nanos::from_secs(1));
 
 /// Founds the cluster with the configured members: reads each member's incarnation, bootstraps group 0, and waits until
 /// its leader has committed the cluster's definition.
-pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<(), BootstrapError> {
+pub(crate) async fn bootstrap(control: &Control, within: Nanos) -> Result<(), BootstrapError> {
     let until = Core::current().now().plus(within);
     let founding = &control.parts.founding;
     if is_alone_among_others(control) {
@@ -101,10 +99,6 @@ pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<()
     loop {
         let changed = control.group.changed().notified();
         if control.group.machine().borrow().cluster().is_some() {
-            if control.levels.raises_new() {
-                control.levels.is_raising.set(true);
-                drop(Core::current().spawn(Priority::Urgent, raise_level_of_new(Rc::clone(control))));
-            }
             return Ok(());
         }
         if let Some(why) = control.refusal.borrow_mut().take() {
@@ -143,30 +137,20 @@ fn not_allowed(control: &Control, why: &dyn fmt::Display) -> BootstrapError {
     BootstrapError::NotAllowed { why: format!("{why}; {}", control.parts.founding.remedy()) }
 }
 
-/// Raises the level of a cluster that was just founded. Its members have run no older build, so there is no way back to
-/// keep open. If a member has an older build all the same, the level is raised later, like that of any cluster.
-async fn raise_level_of_new(control: Rc<Control>) {
-    match raise_level(&control, BOOTSTRAP_TIMEOUT).await {
-        Ok(level) => tracing::debug!(level, "the new cluster has the highest level of its members"),
-        Err(error) => tracing::info!(%error, "the new cluster keeps its level for now"),
-    }
-    control.levels.is_raising.set(false);
-}
-
 /// Proposes a random id whenever this node leads a cluster without one. Ends when the cluster has an id.
 pub(crate) async fn name_founding(group: Group<ClusterState>) {
     loop {
         let changed = group.changed().notified();
-        let (level, founding) = {
+        let (is_lifted, founding) = {
             let machine = group.machine();
             let state = machine.borrow();
-            (state.level(), state.founding())
+            (state.is_lifted(), state.founding())
         };
         let role = group.watermarks().role;
         if founding.is_some() || role == GroupRole::Stopped {
             return;
         }
-        if role != GroupRole::Leader || level < Level::FOUNDING {
+        if role != GroupRole::Leader || !is_lifted {
             changed.await;
             continue;
         }

@@ -18,12 +18,15 @@ use futures_util::future::select;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::wire::PROTOCOL;
+use crate::net::transport::Transport;
+use crate::node::control::level::{Unfit, check_newcomer};
 use crate::node::control::placing::lead::away;
 use crate::node::control::placing::progress::ProgressReporter;
 use crate::node::state::admission::{PeerAdmission, Returned};
 use crate::node::state::placement::Placement;
 use crate::node::state::request::{Request, ask_control};
-use crate::raft::{Group, GroupRole, Machine, MemberState, MembersError};
+use crate::raft::{Group, GroupRole, Machine, Member, MemberState, MembersError};
 use crate::shard::Shard;
 use crate::shard::types::reply::NoAnswer;
 use crate::state::cluster::{
@@ -55,7 +58,11 @@ const FAREWELL: Nanos = Nanos::from_millis(500);
 const FAREWELL_MAX: Nanos = Nanos::from_secs(5);
 
 /// Reconciles the records of returned nodes and the members of the cluster group, until the group stops.
-pub(crate) async fn reconcile_cluster(group: Group<ClusterState>, admission: Rc<PeerAdmission>) {
+pub(crate) async fn reconcile_cluster(
+    group: Group<ClusterState>,
+    admission: Rc<PeerAdmission>,
+    transport: Transport,
+) {
     let mut reconciler = MembershipReconciler::default();
     let mut begun = None;
     while let Some(role) = look(&group, reconciler.busy).await {
@@ -73,7 +80,9 @@ pub(crate) async fn reconcile_cluster(group: Group<ClusterState>, admission: Rc<
             let wish = wish(&state, &ready_nodes(&group, &state), &mut admission.returning().borrow_mut());
             wish.filter(|_| may_change)
         };
-        if let Some(record) = wish {
+        if let Some(record) = wish
+            && Box::pin(may_record(&group, &admission, &transport, &record)).await
+        {
             let node = record.id;
             let incarnation = record.incarnation;
             let role = record.role;
@@ -114,6 +123,37 @@ pub(crate) async fn reconcile_cluster(group: Group<ClusterState>, admission: Rc<
             reconciler.step(&group, &placement, |_, _, _| true, has_heard).await;
         }
     }
+}
+
+/// Returns whether the cluster may get this record. A node that returns with a new root may run any build.
+async fn may_record(
+    group: &Group<ClusterState>,
+    admission: &PeerAdmission,
+    transport: &Transport,
+    record: &NodeRecord,
+) -> bool {
+    let NodeRecord { id, incarnation, .. } = *record;
+    let is_proven = {
+        let machine = group.machine();
+        let state = machine.borrow();
+        let is_known = state.node(id).is_some_and(|known| known.record.incarnation == incarnation);
+        is_known || state.level().protocol() == PROTOCOL || !state.is_lifted()
+    };
+    if is_proven {
+        return true;
+    }
+    admission.question(Some((id, incarnation)));
+    let checked = check_newcomer(group, id, &Member { address: record.address.clone(), incarnation }).await;
+    admission.question(None);
+    let Err(why) = checked else { return true };
+    tracing::debug!(node = %id, %why, "a node with a new root is not taken back for now");
+    if matches!(why, Unfit::Older) {
+        admission.note_older(id);
+    }
+    // The next dial finds the root again, so other nodes have their turn meanwhile.
+    admission.returning().borrow_mut().remove(&id);
+    transport.disconnect_unless(|info| info.peer.incarnation != incarnation);
+    false
 }
 
 /// Reconciles the members of a shard's group, until the group stops. `cluster` is the mailbox of the cluster group's

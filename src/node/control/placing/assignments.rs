@@ -3,12 +3,12 @@
 
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::base::problems::{Problem, ProblemKind};
-use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
+use crate::node::migrate::gate;
 use crate::node::state::control::Control;
 use crate::raft::Group;
 use crate::shard::types::duties::DutyError;
-use crate::state::cluster::{AssignmentCommand, ClusterState, CommandV11, Level, Outcome, Refusal};
+use crate::state::cluster::{AssignmentCommand, ClusterState, CommandV11, Outcome, Refusal};
 use crate::uring::{Core, sleep};
 
 /// Time-out of a request's commit, and of the wait until this node has applied an assignment.
@@ -24,12 +24,7 @@ pub(crate) async fn set_assignment(
     is_assigned: bool,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    reach_level(control, Level::SHARDS, until).await.map_err(|error| {
-        match error == DutyError::LevelTooLow {
-            true => refused("pins need level 11; upgrade all members, then raise the level"),
-            false => error,
-        }
-    })?;
+    gate::pass(&control.group, until).await?;
     commit(&control.group, AssignmentCommand::Set { shard, node, is_assigned }, until).await
 }
 
@@ -48,26 +43,19 @@ pub(crate) async fn request_assignments(control: &Control) {
         let (shards, is_due, waiting) = {
             let machine = group.machine();
             let state = machine.borrow();
-            let is_low = state.level() < Level::SHARDS;
-            let is_unknown = |shard: &ShardId| shard.0 as usize >= state.shards().count();
-            let waiting = configured.iter().filter_map(|shard| match state.cluster() {
-                Some(_) if is_unknown(shard) => {
-                    Some(problem(shard, "it does not exist", "correct the number"))
-                }
-                Some(_) if is_low && state.placements().is_in_use() => {
-                    let remedy = "upgrade all members, then run `ringway members raise-level`";
-                    Some(problem(shard, "its pin waits for level 11 of the cluster", remedy))
-                }
-                Some(_) | None => None,
-            });
-            let waiting: Vec<Problem> = waiting.collect();
+            let is_unknown =
+                |shard: &&ShardId| state.cluster().is_some() && shard.0 as usize >= state.shards().count();
+            let unknown = configured.iter().filter(is_unknown);
+            let waiting = Vec::from_iter(
+                unknown.map(|shard| problem(shard, "it does not exist", "correct the number")),
+            );
             let shards: Vec<ShardId> = state.shards().filter(|shard| configured.contains(shard)).collect();
             let requested = state
                 .assignments()
                 .iter()
                 .filter(|assignment| assignment.node == own && assignment.is_requested);
             let differs = !requested.map(|assignment| assignment.shard).eq(shards.iter().copied());
-            (shards, differs && !is_low && state.node(own).is_some(), waiting)
+            (shards, differs && state.is_lifted() && state.node(own).is_some(), waiting)
         };
         if !is_due {
             reporter.set(waiting);

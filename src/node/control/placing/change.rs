@@ -1,31 +1,31 @@
 //! Changes the rules of placement.
 //!
-//! A cluster that has never had rules gets its *first rules* from the leader's configuration, a moment after it has
-//! reached level 6. An operator's change may come earlier. It is then made to the configured number of copies.
+//! A cluster that has never had rules gets its *first rules* from the leader's configuration, a moment after its
+//! lift. An operator's change may come earlier. It is then made to the configured number of copies.
 
 use std::cell::Cell;
 
 use crate::base::ids::{LogIndex, Nanos};
-use crate::node::control::level::reach_level;
 use crate::node::control::question::{commit_as, commit_current};
+use crate::node::migrate::gate;
 use crate::node::state::control::Control;
 use crate::raft::{CommandFormat, Group};
 use crate::shard::replica::Attempt;
 use crate::shard::types::duties::DutyError;
 use crate::shard::types::placement::PlacementChange;
-use crate::state::cluster::{ClusterState, CommandV6, Level, PlacementRules};
+use crate::state::cluster::{ClusterState, CommandV6, PlacementRules};
 use crate::uring::Core;
 
 /// Log index of the latest change of the rules, in a cluster that has never had any.
 const NEVER: LogIndex = LogIndex(0);
 
 /// Commits the first rules with the configured number of copies, if they are due. Returns false if they still are,
-/// because this node does not lead or the commit has failed. The level implies that the shards' groups are founded.
+/// because this node does not lead or the commit has failed. The lift implies that the shards' groups are founded.
 pub(crate) async fn set_first_rules(group: &Group<ClusterState>, copies: u32) -> bool {
     let is_due = copies > 0 && {
         let machine = group.machine();
         let state = machine.borrow();
-        state.level() >= Level::PLACEMENT && state.placements().rules().1 == NEVER
+        state.is_lifted() && state.placements().rules().1 == NEVER
     };
     if !is_due {
         return true;
@@ -43,7 +43,7 @@ pub(crate) async fn set_rules(
     change: PlacementChange,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    reach_level(control, Level::PLACEMENT, until).await?;
+    gate::pass(&control.group, until).await?;
     let unrecorded = CommandV6::SetRules { rules: PlacementRules::default(), seen: NEVER };
     let is_unrecorded = Cell::new(false);
     let asked = || {

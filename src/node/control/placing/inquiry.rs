@@ -81,9 +81,7 @@ impl Inquiry {
                 .at_path(path)
         });
         let growing = verdict.growing.named.iter().map(|(path, _)| {
-            let remedy =
-                "the leader copies them, or below level 10 a writer; or run `ringway cluster accept-loss \
-                 --shard N PATH`";
+            let remedy = "the leader copies them; or run `ringway cluster accept-loss --shard N PATH`";
             self.problem("the other holders lack bytes of this growing file", remedy).at_path(path)
         });
         let obstacle = verdict.obstacle.iter().map(|obstacle| {

@@ -10,7 +10,7 @@ use crate::node::control::question::commit_as;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{CommandFormat, Group, GroupRole};
-use crate::state::cluster::{ClusterState, CommandV6, Conditions, Level};
+use crate::state::cluster::{ClusterState, CommandV6, Conditions};
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the replicas.
@@ -47,13 +47,14 @@ pub(crate) async fn lead_placement(
         let away = away(&group, begun, false).into_iter().collect();
         let surveyed = board.surveyed();
         // Before the first survey, a node with a full disk would look like the best target.
-        let is_early = surveyed.is_none() && group.machine().borrow().level() >= Level::SHARDS;
+        let is_early = surveyed.is_none();
         let conditions = Conditions { away, silent, ..surveyed.unwrap_or_default() };
         board.set_conditions(conditions.clone());
         if is_early {
             continue;
         }
         let mut due = board.plan(&group.machine().borrow(), &conditions).changes.clone();
+        board.defer_balance(&conditions, &mut due);
         board.defer_leaving(&group.machine().borrow(), &conditions, &mut due);
         for changes in due.chunks(CHANGES_MAX) {
             for change in changes {

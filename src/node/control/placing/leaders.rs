@@ -1,4 +1,4 @@
-//! Spreads the leaders of the shards' groups over the nodes, from level 11 on (decision D26).
+//! Spreads the leaders of the shards' groups over the nodes (decision D26).
 //!
 //! The leader of the cluster group plans the changes, and acts only on an imbalance that has lasted. The leader of a
 //! shard's group has the last word: it hands over only to a voter that has its whole log. The cluster group stays where
@@ -14,8 +14,7 @@ use crate::raft::GroupRole;
 use crate::shard::Shard;
 use crate::shard::types::reply::{NoAnswer, Replier};
 use crate::state::cluster::{
-    ClusterState, LeaseId, LeaseKind, LedGroup, Level, ReplicaState, Role, ShardReplicas, Stall,
-    spread_leaders,
+    ClusterState, LeaseId, LeaseKind, LedGroup, ReplicaState, Role, ShardReplicas, Stall, spread_leaders,
 };
 use crate::uring::{Core, sleep};
 
@@ -191,12 +190,7 @@ async fn is_up_to_date(shard: &Shard, node: NodeId) -> bool {
 /// Tells a leader that an operator has chosen it. A node that is being drained only gets rid of its groups.
 pub(crate) async fn tell_chosen(control: &Control, shard: ShardId, leader: NodeId) {
     let group = &control.group;
-    let counts = {
-        let machine = group.machine();
-        let state = machine.borrow();
-        state.level() >= Level::SHARDS
-            && (leader == group.node() || !state.duties().plan(group.node()).0.is_drained)
-    };
+    let counts = leader == group.node() || !group.machine().borrow().duties().plan(group.node()).0.is_drained;
     if let Some(member) = group.agreed_members().remove(&leader).filter(|_| counts) {
         ask_member(control, (leader, &member), PlacingQuestion::Chosen(shard), ANSWER_TIMEOUT).await;
     }

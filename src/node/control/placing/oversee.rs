@@ -1,4 +1,4 @@
-//! Oversight of the shards, from level 11 on. The leader of the cluster group asks every member about its shards. It
+//! Oversight of the shards. The leader of the cluster group asks every member about its shards. It
 //! learns which shards have no leader and which copies make no progress, and spreads the leaders. The other nodes fetch
 //! its findings, so that every node gives the same reasons for what waits.
 
@@ -10,7 +10,7 @@ use super::room::{RoomKeeper, minds_disks};
 use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::state::control::Control;
 use crate::raft::GroupRole;
-use crate::state::cluster::{ClusterState, Conditions, Level, ReplicaState, ShardReplicas, Stall};
+use crate::state::cluster::{ClusterState, Conditions, ReplicaState, ShardReplicas, Stall};
 use crate::uring::{Core, sleep};
 
 /// Interval between two questions while a copy moves, or something is wrong.
@@ -62,10 +62,9 @@ pub(crate) async fn oversee_placement(control: &Control) {
         let (is_placed, is_wanted, moves) = {
             let machine = group.machine();
             let state = machine.borrow();
-            let is_high = state.level() >= Level::SHARDS;
             let shards = state.placements().shards();
             let moves = shards.values().flatten().any(|(_, one)| one.state != ReplicaState::Present);
-            (is_high && !shards.is_empty(), is_high && (!shards.is_empty() || may_spread(&state)), moves)
+            (!shards.is_empty(), !shards.is_empty() || may_spread(&state), moves)
         };
         if is_wanted && group.watermarks().role == GroupRole::Leader {
             let is_troubled = board.conditions().is_some_and(|known| {

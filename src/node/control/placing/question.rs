@@ -1,4 +1,4 @@
-//! Questions about the moves and the leaders of the shards, which members ask each other from level 11 on.
+//! Questions about the moves and the leaders of the shards, which members ask each other.
 //!
 //! The leader of the cluster group polls all members for the state of their replicas (`oversee`), and asks for the
 //! transfer of a shard's Raft leadership (`leaders`). The other members fetch the leader's findings.
@@ -46,9 +46,9 @@ pub(crate) enum PlacingQuestion {
     Offer(ShardId, NodeId),
     /// Tells the member that an operator has made it the leader of a shard's group.
     Chosen(ShardId),
-    /// Asks the member for its disk, and for the sizes of its shards. Exists from level 19 on.
+    /// Asks the member for its disk, and for the sizes of its shards.
     OwnSpace,
-    /// Asks the cluster's leader for those of all members. Exists from level 19 on.
+    /// Asks the cluster's leader for those of all members.
     Spaces,
 }
 

@@ -1,4 +1,4 @@
-//! Work of the cluster group's leader for the disks, from level 19 on: it asks the members for their space, and begins
+//! Work of the cluster group's leader for the disks: it asks the members for their space, and begins
 //! the moves away from nearly full nodes. `state/cluster/space.rs` has the rules.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::commit_as;
 use crate::node::state::control::Control;
 use crate::raft::CommandFormat;
-use crate::state::cluster::{ClusterState, CommandV6, Conditions, Level, Relief, ShardReplicas, Spaces};
+use crate::state::cluster::{ClusterState, CommandV6, Conditions, Relief, ShardReplicas, Spaces};
 use crate::uring::Core;
 
 /// Time for which no shard moves back to relieve a node. Its size is an estimate, and may be too low on both nodes.
@@ -29,7 +29,7 @@ pub(super) struct RoomKeeper {
 
 /// Returns whether the placement of a cluster minds the disks.
 pub(super) fn minds_disks(state: &ClusterState) -> bool {
-    state.level() >= Level::TEAMS && state.placements().rules().0.copies > 0
+    state.placements().rules().0.copies > 0
 }
 
 impl RoomKeeper {

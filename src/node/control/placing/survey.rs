@@ -1,6 +1,6 @@
 //! Asks every shard whether it can do without one node's copy, and gathers the verdicts in one report.
 //!
-//! This node asks in the shards that it runs. For another shard it lets one of the holders ask, from level 9 on.
+//! This node asks in the shards that it runs. For another shard it lets one of the holders ask.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,6 @@ use crate::shard::types::copies::{CopyReport, FileAtRisk};
 use crate::shard::types::members::MemberError;
 use crate::shard::types::reply::{NoAnswer, Reply};
 use crate::shard::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
-use crate::state::cluster::{Level, ReplicaState};
 use crate::uring::{Core, sleep};
 
 /// Number of shards that are asked at a time.
@@ -127,36 +126,22 @@ impl Survey<'_> {
         let (answering, silent): (Vec<NodeId>, Vec<NodeId>) =
             placement.holders(shard).into_iter().partition(|holder| living.contains(holder));
         let has_majority = answering.len() > silent.len();
-        if placement.level >= Level::HOLDINGS {
-            let bytes = encode_value(&(shard, self.question.clone()));
-            for holder in answering {
-                let member = placement.nodes[&holder].member();
-                let answer =
-                    ask_about_copy(&self.control.group, (holder, &member), &bytes, VERDICT_TIMEOUT).await;
-                if let Some(verdict) = answer.and_then(|answer| decode_value(&answer).ok()) {
-                    return Finding::Verdict(verdict);
-                }
+        let bytes = encode_value(&(shard, self.question.clone()));
+        for holder in answering {
+            let member = placement.nodes[&holder].member();
+            let answer =
+                ask_about_copy(&self.control.group, (holder, &member), &bytes, VERDICT_TIMEOUT).await;
+            if let Some(verdict) = answer.and_then(|answer| decode_value(&answer).ok()) {
+                return Finding::Verdict(verdict);
             }
         }
-        let is_placed =
-            placement.replica(leaving, shard).is_some_and(|one| one.state != ReplicaState::Deleting);
-        match placement.level >= Level::HOLDINGS {
-            _ if !has_majority => Finding::Verdict(CopyVerdict::hindered(Obstacle::NoMajority(silent))),
-            true => Finding::Verdict(CopyVerdict::hindered(Obstacle::NoLeader)),
-            false if parts.presences.is_unopened(shard) => {
-                Finding::Verdict(CopyVerdict::hindered(Obstacle::Silent))
-            }
-            false if is_dead => Finding::Verdict(CopyVerdict::default()),
-            false if is_placed => Finding::Moves,
-            // A node that never votes has no replica that could move. It runs every shard, so it can ask.
-            false => Finding::Verdict(CopyVerdict::hindered(Obstacle::Silent)),
-        }
+        let obstacle = if has_majority { Obstacle::NoLeader } else { Obstacle::NoMajority(silent) };
+        Finding::Verdict(CopyVerdict::hindered(obstacle))
     }
 
     /// Returns the report on these findings.
     pub(crate) fn report(&self, findings: Findings) -> CopyReport {
-        let exact = self.control.group.machine().borrow().level() >= Level::HOLDINGS;
-        let mut report = CopyReport { node: self.question.node.0, exact, ..CopyReport::default() };
+        let mut report = CopyReport { node: self.question.node.0, exact: true, ..CopyReport::default() };
         for (shard, finding) in findings {
             let Finding::Verdict(verdict) = finding else {
                 report.waits.push(format!("shard {shard}: the node has not given its copy up yet"));

@@ -1,6 +1,5 @@
 //! Lets other nodes take the copies of a node that is about to be removed or stopped.
 
-use super::progress::FAREWELL;
 use super::survey::{Findings, SIGN_TIMEOUT, Survey};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, NodeId};
@@ -9,10 +8,10 @@ use crate::node::control::duties::report::report_cluster;
 use crate::node::state::control::Control;
 use crate::raft::Group;
 use crate::shard::types::copies::{CopyReport, RemovalOptions};
-use crate::shard::types::duties::{DutyChange, DutyError, PlanChange};
+use crate::shard::types::duties::{DutyChange, DutyError};
 use crate::shard::types::members::MemberError;
 use crate::shard::{CopyQuestion, Departure};
-use crate::state::cluster::{ClusterState, Command, Level, Node, Outcome, Refusal, Role};
+use crate::state::cluster::{ClusterState, Command, Node, Outcome, Refusal, Role};
 use crate::uring::{Core, deadline, sleep};
 
 /// Pause before a node or a leader that does not answer is asked again.
@@ -47,20 +46,10 @@ pub(crate) async fn vacate(
     }
 }
 
-/// Returns whether the cluster's leader takes a member for dead. Below the level at which it judges the members, the
-/// time without a connection to this node decides.
+/// Returns whether the cluster's leader takes a member for dead.
 async fn is_dead(control: &Control, member: NodeId) -> bool {
     let report = report_cluster(control).await;
-    if report.level >= Level::DUTIES.0 {
-        return report.members.iter().any(|one| one.node == member.0 && one.state == "dead");
-    }
-    let now = Core::current().now();
-    let limit = control.parts.health_rules.dead_after;
-    control
-        .heard
-        .borrow()
-        .get(&member)
-        .is_some_and(|known| !known.is_heard && now.since(known.since) >= limit)
+    report.members.iter().any(|one| one.node == member.0 && one.state == "dead")
 }
 
 /// Asks the shards until they can do without a node. Also returns whether the node was judged as one that is silent.
@@ -89,10 +78,6 @@ async fn ask_shards(
         depart(control, leaving, until).await?;
         // Of two removals that overlap, the later one has to know of the earlier one.
         catch_up(control, until).await?;
-        let level = group.machine().borrow().level();
-        if (Level::DUTIES..Level::HOLDINGS).contains(&level) && !options.accept_loss {
-            sleep(FAREWELL).await;
-        }
         question.also_going = going(group);
     }
     let begun = Core::current().now();
@@ -248,23 +233,11 @@ async fn check_writers(control: &Control, leaving: NodeId) -> Result<(), MemberE
 /// Notes in the cluster that the node is about to be removed. It hands its leases and shards over, and then takes no
 /// more changes.
 async fn depart(control: &Control, leaving: NodeId, until: Nanos) -> Result<(), MemberError> {
-    let group = &control.group;
-    let (level, moves, is_noted) = {
-        let machine = group.machine();
-        let state = machine.borrow();
-        (state.level(), state.copies_to_move(leaving) > 0, state.departing().any(|id| id == leaving))
-    };
-    let mut changes = Vec::new();
-    changes.extend((level >= Level::DUTIES && !is_noted).then_some(DutyChange::Depart(leaving)));
-    // A leader of an older build moves the shards of a drained node only if its priority is 0.
-    changes.extend(
-        (moves && level < Level::HOLDINGS).then_some(DutyChange::Plan(leaving, PlanChange::Priority(0))),
-    );
-    for change in changes {
-        let planned = change_duties(control, change, until.since(Core::current().now()));
-        Box::pin(planned).await.map_err(member_error)?;
+    if control.group.machine().borrow().departing().any(|id| id == leaving) {
+        return Ok(());
     }
-    Ok(())
+    let planned = change_duties(control, DutyChange::Depart(leaving), until.since(Core::current().now()));
+    Box::pin(planned).await.map_err(member_error)
 }
 
 /// Returns the number of other nodes that may take copies.

@@ -5,7 +5,7 @@ use crate::base::ids::{NodeId, ShardId};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::node::state::control::Control;
 use crate::raft::GroupRole;
-use crate::state::cluster::{AssignmentObstacle, ClusterState, Level, Role, Wait};
+use crate::state::cluster::{AssignmentObstacle, ClusterState, Role, Wait};
 
 /// Returns the shards that wait and the assignments that are not obeyed. Only the cluster group's leader has these
 /// problems.
@@ -33,11 +33,10 @@ pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
 fn wait_problem(shard: ShardId, wait: &Wait, state: &ClusterState) -> Problem {
     let remedy = match wait {
         Wait::NoMajority(_) => {
-            let remedy = match state.level() >= Level::SHARDS {
-                true => format!("run `ringway cluster recover --shard {shard}`"),
-                false => "stop every node and run `ringway recover --config FILE`".to_owned(),
-            };
-            let remedy = format!("start the shard's nodes; if a majority of them is lost for good, {remedy}");
+            let remedy = format!(
+                "start the shard's nodes; if a majority of them is lost for good, run `ringway cluster recover \
+                 --shard {shard}`"
+            );
             return Problem::new(ProblemKind::NoMajority, wait.to_string(), remedy).in_shard(shard);
         }
         Wait::Held => "let the moves go on with `ringway cluster replicas --hold false`",

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use super::survey::{ShardLog, Survey, survey};
 use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::duties::report::report_cluster;
-use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
+use crate::node::migrate::gate;
 use crate::node::state::control::Control;
 use crate::node::state::request::from_now;
 use crate::raft::Group;
@@ -15,9 +15,7 @@ use crate::shard::types::duties::DutyError;
 use crate::shard::types::recovery::{
     ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
 };
-use crate::state::cluster::{
-    ClusterState, CommandV11, GenerationCommand, Holder, Level, Outcome, Refusal, Role,
-};
+use crate::state::cluster::{ClusterState, CommandV11, GenerationCommand, Holder, Outcome, Refusal, Role};
 use crate::uring::{Core, sleep};
 
 /// Pause between two looks.
@@ -46,7 +44,7 @@ pub(crate) async fn recover(
     if shard.0 >= control.parts.config.shards {
         return Err(ShardRecoveryError::NoSuchShard(shard));
     }
-    reach_level(control, Level::SHARDS, until).await?;
+    gate::pass(&control.group, until).await?;
     let group = &control.group;
     let now = || Core::current().now();
     let patience = now().plus(VERDICT_WITHIN).min(until);

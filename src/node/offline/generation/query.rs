@@ -1,7 +1,7 @@
 //! Asks another node for its generation. Nodes of different generations refuse each other's
 //! connections, so the node that asks names no cluster and no node id. Both sides prove the cluster's secret.
 //!
-//! A node may also ask about growing files and the founding. An older build answers them with its generation.
+//! A node may also ask about growing files and the founding.
 
 use super::taken::Taken;
 use crate::base::ids::{ClusterId, GroupId, Incarnation, Nanos};

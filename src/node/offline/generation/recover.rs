@@ -32,7 +32,7 @@ use crate::node::root::plain_links::{self, KEEPING_LEVEL};
 use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup};
 use crate::shard::land_logged_files;
 use crate::shard::types::recovery::list;
-use crate::state::cluster::{ClusterState, Generation, Level, Lineage, ReplicaState, Standing, next_start};
+use crate::state::cluster::{ClusterState, Generation, Lineage, ReplicaState, Standing, next_start};
 use crate::state::manifest::State;
 use crate::store::records::LogMark;
 use crate::uring::{Core, Dir};
@@ -293,7 +293,7 @@ async fn survey(
         };
         if let Some(cluster) = best.as_ref().filter(|_| group == GroupId::CLUSTER) {
             let state: ClusterState = read_group(&cluster.place.1, group).await?.into_machine();
-            placed = Some(state).filter(|state| state.level() >= Level::SHARDS);
+            placed = Some(state).filter(|state| state.has_shard_generations());
         }
         match (best, groups.first()) {
             _ if waits => {}
