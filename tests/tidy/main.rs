@@ -13,6 +13,7 @@ mod can_fail;
 mod circles;
 mod coverage;
 mod layers;
+mod levels;
 mod links;
 mod owners;
 mod public_api;
@@ -92,6 +93,7 @@ fn head(source: &Source) -> Vec<String> {
 
 fn banned(source: &Source) -> Vec<String> {
     let mut found = tasks::begun_on_the_core(source);
+    found.extend(levels::asked_for(source));
     if source.path.starts_with("src/") && !UNSAFE_ROOMS.iter().any(|room| source.path.starts_with(room)) {
         let places = words(&source.code, "unsafe");
         found.extend(
