@@ -24,6 +24,7 @@ mod elsewhere;
 mod fetched;
 mod first_rules;
 mod follow;
+mod hidden;
 mod history;
 mod history_broken;
 mod host;
