@@ -31,7 +31,7 @@ pub enum Joined {
 impl Uploads<'_> {
     /// Returns whether the cluster has the level for uploads. None may begin before.
     pub async fn are_possible(self) -> Result<bool, LocateError> {
-        look(self.0, |shard| shard.proposals.has_streams()).await
+        look(self.0, |_| true).await
     }
 
     /// Returns an upload if it is open.

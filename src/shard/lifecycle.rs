@@ -22,14 +22,14 @@ use crate::shard::events::{Events, open_events};
 use crate::shard::growing::Tails;
 use crate::shard::health::{Health, load_times};
 use crate::shard::join::Joiner;
+use crate::shard::migrate::Gate;
 use crate::shard::objects::Objects;
 use crate::shard::readers::{Readers, open_readable};
 use crate::shard::registrar::Registrar;
-use crate::shard::replica::{CONDITIONS_LEVEL, Proposals, Replica, Reserves};
+use crate::shard::replica::{Proposals, Replica, Reserves};
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
 use crate::shard::streams::Streams;
 use crate::shard::uploads::Uploads;
-use crate::state::cluster::Level;
 use crate::state::manifest::State;
 use crate::store::records::Queue;
 use crate::uring::{Notify, Priority, Reserve};
@@ -68,6 +68,7 @@ impl Shard {
             problems,
             reserves,
             changed: Notify::default(),
+            gate: Gate::default(),
             running: Default::default(),
         });
         Ok(Self(Rc::new_cyclic(|shard: &Weak<Parts>| {
@@ -157,7 +158,6 @@ impl Shard {
         replication.begin_tasks();
         replica.spawn(Priority::Bulk, self.clone().review_forever());
         self.health.begin_tasks();
-        replica.spawn(Priority::Urgent, Rc::clone(&self.tails).keep_forever());
         if !replica.store.pins.knows_pins() {
             replica.spawn(Priority::Bulk, Rc::clone(replication).remove_left_pins());
         }
@@ -165,13 +165,13 @@ impl Shard {
         Ok(())
     }
 
-    /// Notes the level of the cluster, which decides the formats and commands that the shard may use.
-    pub fn has_level(&self, level: Level) {
-        let before = self.replica.set_level(level);
-        self.tails.wake();
-        self.buckets.date_soon();
-        if before < CONDITIONS_LEVEL && level >= CONDITIONS_LEVEL {
+    /// Lets the shard use all of its formats, because every peer reads them. Until then its changes wait. A further
+    /// call does nothing.
+    pub fn open_gate(&self) {
+        if self.replica.gate.open() {
+            self.replica.spawn(Priority::Urgent, Rc::clone(&self.tails).keep_forever());
             self.replica.spawn(Priority::Urgent, Rc::clone(&self.proposals).begin_conditions());
+            self.replica.changed.notify();
         }
     }
 

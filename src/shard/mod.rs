@@ -7,6 +7,7 @@
 //! | part | job |
 //! |---|---|
 //! | `types` | no part: the options, results and errors of the calls |
+//! | `migrate` | no part: the gate, which holds a replica back while a peer may lack one of its formats |
 //! | `replica` | has the group, the store and the tasks, and brings batches into the log |
 //! | `growing` | replicates files while an engine appends to them |
 //! | `replication` | compares the manifest with the files, fetches what is missing, and removes what is deleted |
@@ -36,6 +37,7 @@ mod health;
 mod hidden;
 mod join;
 mod lifecycle;
+mod migrate;
 mod objects;
 mod options;
 mod parts;

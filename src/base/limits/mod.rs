@@ -135,9 +135,6 @@ pub const BOOTSTRAP_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// five nodes with two processors, there were ten at any time.
 pub const READY_LAG: Nanos = Nanos::from_secs(5);
 
-/// Time in which the level of a new cluster is raised.
-pub(crate) const FOUNDED_WITHIN: Nanos = Nanos::from_secs(2);
-
 /// Proposals of one node that wait for their outcome.
 pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1024;
 /// Default time limit for the outcome of a proposal.

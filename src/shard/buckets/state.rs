@@ -10,7 +10,6 @@ use crate::base::buckets::{BUCKET_SETTINGS, DELETED_BUCKET, KEEP_LABEL, Life, St
 use crate::base::ids::{LogIndex, Nanos};
 use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::shard::replica::{Proposals, Replica};
-use crate::state::cluster::Level;
 use crate::state::manifest::{Changes, Entry, State};
 use crate::store::segment::Past;
 use crate::uring::{Core, Priority};
@@ -96,9 +95,9 @@ impl Buckets {
         }
     }
 
-    /// Lets the log get a time, if it has buckets and may have one. Otherwise the first write after an upgrade or a
-    /// recovery could not be undone.
-    pub(crate) fn date_soon(self: &Rc<Self>) {
+    /// Lets the log get a time, if it has buckets. Otherwise the first write after an upgrade or a recovery could not
+    /// be undone.
+    fn date_soon(self: &Rc<Self>) {
         if self.lacks_time() && !self.is_dating.replace(true) {
             self.replica.spawn(Priority::Bulk, Rc::clone(self).date());
         }
@@ -162,7 +161,7 @@ impl Buckets {
     }
 
     fn lacks_time(&self) -> bool {
-        self.time.get().is_none() && self.table.borrow().has_any() && self.replica.level() >= Level::DATED
+        self.time.get().is_none() && self.table.borrow().has_any()
     }
 
     async fn date(self: Rc<Self>) {

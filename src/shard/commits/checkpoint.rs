@@ -90,7 +90,7 @@ impl Commits {
         }
         let reason = || "checkpoint".to_owned();
         asked.extend(deleted.into_iter().map(|path| Change::Delete { path, reason: reason() }));
-        let mut pending = Pending::begin(self, Prepared::default()).await?;
+        let mut pending = Pending::begin(self, Prepared::default()).await;
         let add_all = async {
             for (at, change) in asked.iter().enumerate() {
                 pending

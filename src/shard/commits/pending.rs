@@ -12,11 +12,8 @@ use super::durable::Patience;
 use super::state::Commits;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::{CHUNK_LEAVES, INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
-use crate::shard::replica::{
-    CONDITIONS_LEVEL, Decision, FileIdentity, Performed, Prepared, Preparing, Recognition, Rules,
-};
+use crate::shard::replica::{Decision, FileIdentity, Performed, Prepared, Preparing, Recognition, Rules};
 use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
-use crate::state::cluster::Level;
 use crate::state::manifest::{Operation, Refusal, is_hidden};
 use crate::store::records::Change;
 use crate::store::segment::Keeping;
@@ -50,21 +47,12 @@ pub(crate) type Finished = Result<Committed, Refusal>;
 
 impl<'a> Pending<'a> {
     /// Begins a batch that has its terms, and no operations yet.
-    pub(crate) async fn begin(commits: &'a Commits, batch: Prepared) -> Result<Self, ChangeError> {
-        let Commits { replica, proposals, .. } = commits;
-        let has_token = matches!(batch.recognition, Recognition::Token(_));
-        let level = if has_token { Level::RECEIPTS } else { CONDITIONS_LEVEL };
-        if (has_token || !batch.conditions.is_empty()) && !replica.reaches_level(level).await {
-            // A node without a leader may know an earlier level.
-            return Err(match replica.group().live_leader() {
-                Some(_) => ChangeError::LevelTooLow,
-                None => ChangeError::NoLeader { last: replica.group().leader() },
-            });
-        }
+    pub(crate) async fn begin(commits: &'a Commits, batch: Prepared) -> Self {
+        let proposals = &commits.proposals;
         let rights_lost = proposals.rights_lost();
         let preparing = Some(proposals.begin_preparing().await);
         let (is_object, drafts, keeping) = Default::default();
-        Ok(Self { commits, batch, is_object, is_patient: true, drafts, keeping, preparing, rights_lost })
+        Self { commits, batch, is_object, is_patient: true, drafts, keeping, preparing, rights_lost }
     }
 
     /// Adds changes of an engine's files. The small files of a short batch travel in its entry.
@@ -72,13 +60,9 @@ impl<'a> Pending<'a> {
         if changes.len() > INLINE_CHANGES_MAX {
             return Box::pin(self.add_many(changes)).await;
         }
-        let is_inline = self.commits.replica.level() >= Level::INLINE;
         self.batch.operations.reserve_exact(changes.len());
         for (ordinal, change) in (0..).zip(changes) {
-            let source = match is_inline {
-                true => FileSource::Inline(&mut self.batch.files, &mut self.keeping, ordinal),
-                false => FileSource::File,
-            };
+            let source = FileSource::Inline(&mut self.batch.files, &mut self.keeping, ordinal);
             let (operation, identity) = self.commits.operation_of(change, source, &mut self.drafts).await?;
             self.push(operation, identity);
         }

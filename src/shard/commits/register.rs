@@ -17,7 +17,7 @@ impl Commits {
     ) -> Result<Committed, ChangeError> {
         let BatchRequest { conditions, changes, options, compacts, is_patient } = request;
         let batch = Prepared { conditions, compacts, recognition, ..Prepared::default() };
-        let mut pending = Pending::begin(self, batch).await?;
+        let mut pending = Pending::begin(self, batch).await;
         pending.is_patient = is_patient;
         let added = pending.add_files(&changes).await;
         pending.finish(added, &changes, options).await?.map_err(ChangeError::refused)
@@ -32,7 +32,7 @@ impl Commits {
         let changes = [sealing.change()];
         let epoch = sealing.epoch();
         let rules = epoch.map_or(Rules::Files, |epoch| Rules::Seal { epoch });
-        let mut pending = Pending::begin(self, Prepared { rules, ..Prepared::default() }).await?;
+        let mut pending = Pending::begin(self, Prepared { rules, ..Prepared::default() }).await;
         let added = match epoch {
             // The replicas have the bytes of a listed file already.
             Some(_) => pending.add(&changes[0], FileSource::File).await,

@@ -73,10 +73,6 @@ impl Tails {
             if self.replica.is_stopped() {
                 return Err(FollowError::Stopped);
             }
-            let is_unlisted = tail.as_ref().is_some_and(|tail| tail.id().is_none()) && !self.lists_tails();
-            if request.is_durable && is_unlisted {
-                return Err(FollowError::LevelTooLow);
-            }
             let mut found = found.unwrap_or_else(|| TailBytes { place, ..TailBytes::default() });
             if let Some(tail) = &tail {
                 let (bytes, since) = tail.state.borrow().lag(found.place.offset, Core::current().now());

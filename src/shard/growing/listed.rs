@@ -12,7 +12,6 @@ use crate::base::ids::{LogIndex, Nanos};
 use crate::shard::replica::{Encoded, FOREIGN_SESSION};
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::tail::TailError;
-use crate::state::cluster::Level;
 use crate::state::growing_rules::{History, Listing, Reach, TailPlace};
 use crate::state::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::store::segment::RelativePath;
@@ -26,12 +25,11 @@ impl Tails {
     /// this node's engine stays at its path.
     ///
     /// # Errors
-    /// The level is too low, the path is registered, this node may not write, or no leader has answered.
+    /// The path is registered, this node may not write, or no leader has answered.
     pub async fn remove(&self, path: &str, by_engine: bool, within: Nanos) -> Result<bool, TailError> {
         let until = Core::current().now().plus(within);
         let path = parse_path(path)?;
         self.be_current(until).await?;
-        self.need_tail_level(Level::GROWING).await?;
         self.until_adopted(path.as_str(), until).await?;
         let path = path.as_str();
         let tail = self.get(path);
@@ -55,10 +53,9 @@ impl Tails {
     /// Returns the paths of the growing files that the shard had at some time during the call.
     ///
     /// # Errors
-    /// The level is too low, or no leader has answered.
+    /// No leader has answered.
     pub async fn growing_files(&self, within: Nanos) -> Result<Vec<String>, TailError> {
         self.be_current(Core::current().now().plus(within)).await?;
-        self.need_tail_level(Level::GROWING).await?;
         let mut paths: BTreeSet<String> = self.unlisted_paths().into_iter().collect();
         paths.extend(self.replica.manifest().all_growing().map(|file| file.path.clone()));
         Ok(paths.into_iter().collect())
@@ -71,7 +68,6 @@ impl Tails {
     pub async fn catch_up(&self, path: &str, within: Nanos) -> Result<TailPlace, TailError> {
         let until = Core::current().now().plus(within);
         self.be_current(until).await?;
-        self.need_tail_level(Level::GROWING).await?;
         self.until_adopted(path, until).await?;
         let id = self.entry_at(path).ok_or_else(|| self.why_ended(path))?.id;
         let mut due = None::<Reach>;
@@ -107,16 +103,7 @@ impl Tails {
     /// Returns whether growing files have entries. After a start, the manifest may show the level before the cluster
     /// group does.
     pub(super) fn lists_tails(&self) -> bool {
-        self.replica.level() >= Level::GROWING || self.replica.manifest().lists_growing()
-    }
-
-    /// Fails unless the cluster has this level.
-    pub(super) async fn need_tail_level(&self, level: Level) -> Result<(), TailError> {
-        if self.lists_tails() || self.replica.reaches_level(level).await {
-            Ok(())
-        } else {
-            Err(TailError::LevelTooLow)
-        }
+        self.replica.gate.is_open() || self.replica.manifest().lists_growing()
     }
 
     /// Returns the entry of a path, as far as this node has applied the log.
@@ -280,7 +267,7 @@ impl Tails {
         }
     }
 
-    fn tail_error(&self, error: ChangeError) -> TailError {
+    pub(super) fn tail_error(&self, error: ChangeError) -> TailError {
         match error {
             ChangeError::Refused { ordinal: Some(_), why } => TailError::Path { why },
             ChangeError::Refused { why, .. } if why == FOREIGN_SESSION => self.no_leader(),

@@ -15,7 +15,6 @@ use crate::base::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};
 use crate::base::log_target;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::base::wire::{Body, Tail as Step, TailAnswer, TailStep};
-use crate::state::cluster::Level;
 use crate::state::growing_rules::{History, Records, RecordsStop, is_log_file};
 use crate::uring::{Buffer, Priority, Task, sleep, timeout, yield_now};
 
@@ -58,11 +57,6 @@ pub(super) struct Backlog {
 }
 
 impl Tails {
-    /// Returns whether the cluster's level allows logs.
-    pub async fn takes_logs(&self) -> bool {
-        self.need_tail_level(Level::GROWING).await.is_ok()
-    }
-
     /// Verifies this node's copy of a log's growing file, and repairs it.
     ///
     /// # Errors

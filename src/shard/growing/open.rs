@@ -12,7 +12,6 @@ use crate::base::log_target;
 use crate::base::wire::{Body, Tail as Step, TailAnswer, TailStep};
 use crate::net::transport::Stream;
 use crate::shard::types::tail::{TailError, TailOptions};
-use crate::state::cluster::Level;
 use crate::state::growing_rules::{Ballot, History, Term, fewest_copies};
 use crate::state::manifest::{GrowingFile, Opener};
 use crate::store::segment::{RelativePath, copy_range};
@@ -70,12 +69,7 @@ impl Tails {
             return Err(TailError::Invalid { why: "`survives_on` is 0, and must be at least 1".to_owned() });
         }
         let until = Core::current().now().plus(options.timeout);
-        let level = if options.is_owned || options.next_to.is_some() { Level::GROWING } else { Level::TAIL };
-        if self.replica.level() < level {
-            // Without a leader, this node cannot know the level.
-            self.be_current(until).await?;
-            self.need_tail_level(level).await?;
-        }
+        self.replica.pass_gate(until).await.map_err(|error| self.tail_error(error))?;
         while let Err(refusal) = may_write() {
             if Core::current().now() >= until {
                 return Err(refusal);

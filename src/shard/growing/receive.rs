@@ -13,7 +13,6 @@ use crate::base::limits::{
 };
 use crate::base::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, Writer};
 use crate::net::transport::Stream;
-use crate::state::cluster::Level;
 use crate::state::growing_rules::{Ballot, History};
 use crate::store::segment::{RelativePath, copy_start};
 use crate::uring::{Buffer, Core, Errno, Reach, Room, timeout};
@@ -131,7 +130,7 @@ impl Tails {
                         .space
                         .grant(Room::of_bytes(step.bytes.len() as u64), Reach::IntoReserve);
                     match room.await {
-                        Ok(_room) => following.append(step, self.replica.level()).await,
+                        Ok(_room) => following.append(step, self.replica.gate.is_open()).await,
                         Err(_) => Answer::refused(),
                     }
                 }
@@ -375,7 +374,7 @@ impl Following {
         state.copy.promised != self.ballot || state.rewrites != self.number || self.tail.is_gone.get()
     }
 
-    async fn append(&mut self, step: &Step<'_>, level: Level) -> Answer {
+    async fn append(&mut self, step: &Step<'_>, may_carry: bool) -> Answer {
         let _turn = self.tail.turn().await;
         if self.is_over() {
             return Answer::of(&self.tail, TailAnswer::Superseded);
@@ -421,7 +420,7 @@ impl Following {
             is_behind && (step.sync || now.since(state.flushed_at) >= TAIL_SYNC_INTERVAL)
         };
         self.confirm();
-        let is_busy = step.sync && level >= Level::TAIL_BYTES;
+        let is_busy = step.sync && may_carry;
         if (is_flush_due || self.tail.may_rest(false)) && self.tail.flush_with(is_busy).await.is_err() {
             return Answer::refused();
         }

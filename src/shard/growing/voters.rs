@@ -20,7 +20,6 @@ use crate::base::problems::{Problem, ProblemKind};
 use crate::base::wire::TailStep;
 use crate::raft::VotersGuard;
 use crate::shard::types::tail::TailError;
-use crate::state::cluster::Level;
 use crate::state::growing_rules::{Reach, Spread};
 use crate::state::manifest::{GrowingFile, Voters};
 use crate::uring::{Core, Priority, sleep, timeout};
@@ -42,7 +41,7 @@ struct Asked<'a> {
 
 impl Tails {
     /// Accepts that changes of the voters lose the bytes of these growing files, for ten minutes or until a file is
-    /// opened again. From level 9 on, the other members are told too. Returns the paths that some member has.
+    /// opened again. The other members are told too. Returns the paths that some member has.
     pub async fn accept_loss(&self, paths: &[String]) -> Vec<String> {
         if paths.is_empty() {
             return Vec::new();
@@ -62,10 +61,8 @@ impl Tails {
             }
             Some(())
         };
-        if self.replica.level() >= Level::TAIL_LOSS {
-            let others = members.iter().filter(|node| **node != self.replica.node);
-            join_all(others.map(|node| timeout(FORGOTTEN, tell(*node)))).await;
-        }
+        let others = members.iter().filter(|node| **node != self.replica.node);
+        join_all(others.map(|node| timeout(FORGOTTEN, tell(*node)))).await;
         accepted.iter().map(|(path, _)| (*path).clone()).collect()
     }
 
@@ -80,9 +77,6 @@ impl Tails {
         future: &BTreeSet<NodeId>,
         running: &BTreeSet<NodeId>,
     ) -> Option<Vec<String>> {
-        if self.replica.level() < Level::TAIL {
-            return Some(Vec::new());
-        }
         let asked = self.ask_voters(future).await?;
         let at_risk = asked.survey.files.iter().filter(|(path, copies)| {
             let survey = &asked.survey;
@@ -189,7 +183,7 @@ impl Tails {
 
     /// Returns whether the future voters have enough copies of all growing files. The other files are problems.
     async fn has_tails_on(self: &Rc<Self>, future: &BTreeSet<NodeId>) -> bool {
-        if self.replica.level() < Level::TAIL || broken::is(Broken::TailVotersUnasked) {
+        if broken::is(Broken::TailVotersUnasked) {
             return true;
         }
         let Some(asked) = self.ask_voters(future).await else { return false };

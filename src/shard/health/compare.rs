@@ -8,12 +8,9 @@ use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::limits::{SUMMARY_BYTES_MAX, SUSPECTS_MAX};
 use crate::base::wire::{Compare, Suspect};
 use crate::net::transport::{Stream, StreamError};
-use crate::state::cluster::Level;
 use crate::state::manifest::ManifestMark;
 use crate::uring::Core;
 
-/// Level of the cluster from which on these frames are sent. Older builds do not know them.
-const FRAMES_LEVEL: Level = Level(4);
 /// Interval at which replicas compare their manifests.
 const INTERVAL: Nanos = Nanos::from_secs(60);
 
@@ -25,7 +22,7 @@ impl Health {
         stream: &Stream,
         last: &mut Option<Nanos>,
     ) -> Result<(), StreamError> {
-        if self.replica.level() < FRAMES_LEVEL {
+        if !self.replica.gate.is_open() {
             return Ok(());
         }
         let suspects = self.suspects.borrow_mut().remove(&node);

@@ -7,14 +7,11 @@ use std::rc::Rc;
 use super::state::Health;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::PAGE_ENTRIES_MAX;
-use crate::state::cluster::Level;
 use crate::state::health_rules::{ScrubSchedule, VERIFIED, VerifiedTimes};
 use crate::store::records::{read_start, replace};
 use crate::store::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
 use crate::uring::{Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
-/// Level of the cluster from which on the times are written. Older builds do not read them.
-const RECORD_LEVEL: Level = Level(4);
 /// Most that the record of the times may have in bytes.
 const RECORD_BYTES_MAX: u64 = 1 << 20;
 /// A background scrub pauses for this many times as long as it reads and hashes.
@@ -203,7 +200,7 @@ impl Health {
     }
 
     pub(super) async fn write_times(&self) {
-        let is_due = self.replica.level() >= RECORD_LEVEL && self.is_unwritten.replace(false);
+        let is_due = self.replica.gate.is_open() && self.is_unwritten.replace(false);
         if !is_due {
             return;
         }

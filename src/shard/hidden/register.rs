@@ -41,7 +41,7 @@ impl Hidden {
         timeout: Nanos,
     ) -> Result<Committed, ChangeError> {
         let prepared = Prepared { rules: Rules::Objects, compacts: true, ..Prepared::default() };
-        let mut pending = Pending::begin(&self.commits, prepared).await?;
+        let mut pending = Pending::begin(&self.commits, prepared).await;
         let changes = [Change::register(hidden)];
         let mut added = pending.add(&changes[0], FileSource::Private(name)).await;
         let mut cause = None;

@@ -10,7 +10,6 @@ use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
 use crate::shard::replica::Encoded;
-use crate::state::cluster::Level;
 use crate::state::manifest::{CommandV13, Entry};
 use crate::uring::{Core, Priority, timeout};
 
@@ -33,8 +32,7 @@ impl Hidden {
             let released = self.released.notified();
             let ids = self.abandoned(&mut listens_since);
             // A node that replays its log sees segments that are long gone.
-            let is_current =
-                self.replication.readiness_target().is_some() && self.replica.level() >= Level::OBJECTS;
+            let is_current = self.replication.readiness_target().is_some();
             if is_current && !ids.is_empty() && !broken::is(Broken::ObjectLeftoversKept) {
                 let count = ids.len();
                 let bytes = CommandV13::Discard(ids).encode();

@@ -16,7 +16,6 @@ use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::caller::LATER_ATTEMPT;
 use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::shard::types::content::{Damage, PutContent};
-use crate::state::cluster::Level;
 use crate::state::manifest::{self, Outcome, Reason, Refusal};
 use crate::uring::Core;
 
@@ -53,9 +52,6 @@ impl Objects {
         let _claim = Claim::new(self, bytes).ok_or(ChangeError::TooMany)?;
         let lost_before = self.proposals.rights_lost();
         // The rare steps are boxed, to keep the future of a small put small.
-        if batch.has_files() && self.replica.level() < Level::OBJECTS {
-            Box::pin(self.wait_for_level(timeout)).await?;
-        }
         if batch.compacts {
             let registered = batch.steps.iter().filter(|step| matches!(step, Step::Register(_)));
             let paths = registered.map(Step::path).collect();
@@ -156,7 +152,7 @@ impl Objects {
             callers: Vec::from_iter(batch.caller.clone()),
             ..Prepared::default()
         };
-        let mut pending = Pending::begin(&self.commits, prepared).await?;
+        let mut pending = Pending::begin(&self.commits, prepared).await;
         // From here on, a batch that is dropped leaves its drafts to a sweep.
         streams.note_proposed().await?;
         let added = plan.prepare(&mut pending).await;
@@ -250,16 +246,6 @@ impl Objects {
                 format!("{path:?} cannot exist beside {other:?}: a name is either a file or a folder")
             }
             None => format!("{path}: {reason}"),
-        }
-    }
-
-    /// Waits for level 13. A node that has just started may know an earlier level until it has a leader.
-    async fn wait_for_level(&self, timeout: Nanos) -> Result<(), ChangeError> {
-        self.apply_committed(timeout).await?;
-        if self.replica.reaches_level(Level::OBJECTS).await {
-            Ok(())
-        } else {
-            Err(ChangeError::NeedsLevel { level: Level::OBJECTS.0 })
         }
     }
 

@@ -14,7 +14,6 @@ use crate::shard::commits::Patience;
 use crate::shard::hidden::HiddenPaths;
 use crate::shard::replica::{FullDisks, Recognition, disk_failure};
 use crate::shard::types::change::{BatchRequest, Change, ChangeError, Committed, Durability};
-use crate::state::cluster::Level;
 use crate::store::segment::RelativePath;
 use crate::uring::Core;
 
@@ -64,7 +63,7 @@ impl Objects {
         let Results { mut paths, changes, durability } = results;
         let needs_others = self.replica.group().voter_sets().iter().any(|voters| voters.len() > 1);
         let wants_others = !matches!(durability, Durability::Committed | Durability::Landed(..=1));
-        if !needs_others || !wants_others || self.replica.level() < Level::OBJECTS {
+        if !needs_others || !wants_others {
             return Ok(());
         }
         // A repetition finds its results listed.

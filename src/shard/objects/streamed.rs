@@ -11,7 +11,6 @@ use crate::shard::streams::Feed;
 use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::content::{OpenStream, PutContent, StreamName};
-use crate::state::cluster::Level;
 use crate::uring::{Core, Priority, mailbox};
 
 /// Origin of the bytes of a stream that begins before its batch.
@@ -32,9 +31,7 @@ impl Objects {
         source: StreamSource,
         timeout: Nanos,
     ) -> Result<OpenStream, ChangeError> {
-        if !self.proposals.has_streams() {
-            return Err(ChangeError::NeedsLevel { level: Level::STREAMS.0 });
-        }
+        self.replica.pass_gate(Core::current().now().plus(timeout)).await?;
         drop(self.admit(&[None]).await?);
         let (feed, writes_beside) = match source {
             StreamSource::Writes { expected_bytes } => {
@@ -65,6 +62,7 @@ impl Objects {
         uploaded: &mut [Option<Uploaded>],
         timeout: Nanos,
     ) -> Result<BatchStreams, ChangeError> {
+        self.replica.pass_gate(Core::current().now().plus(timeout)).await?;
         let mut streams = BatchStreams::default();
         let shared = self.open_shared(batch, uploaded, timeout).await.map(Rc::new);
         let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));

@@ -2,7 +2,7 @@
 //! compaction would leave readers without any complete version until the merged file has come.
 //!
 //! The record is of use only if the start knows every removal since it was written. A start that begins with a later
-//! snapshot does not, and offers the first version that is complete then. Members write the record from level 3 on.
+//! snapshot does not, and offers the first version that is complete then.
 
 use std::rc::Rc;
 
@@ -11,7 +11,6 @@ use super::versions::ReadableVersions;
 use crate::base::ids::SegmentId;
 use crate::base::limits::ENTRY_BYTES_MAX;
 use crate::base::wire::{RecordFormat, RecordLayout};
-use crate::state::cluster::Level;
 use crate::state::manifest::{Entry, ReadableVersion};
 use crate::store::records::{read_start, replace};
 use crate::store::segment::{DiskError, Doing, Store};
@@ -23,8 +22,6 @@ const FORMAT: RecordFormat =
     RecordFormat { magic: *b"RWYREADV", version: 1, layout: RecordLayout::ChecksumOfFields };
 /// Bytes before the record: magic, version, and crc32 of the record.
 const HEAD_BYTES: usize = 16;
-/// Level of the cluster from which on the record is written. Older builds do not read it.
-const RECORD_LEVEL: Level = Level(3);
 
 /// Returns the versions that an earlier process has recorded, if it has.
 pub(crate) async fn open_readable(
@@ -117,7 +114,7 @@ impl Readers {
 
     /// Stores the readable version if the manifest is ahead of it, or if a stored one is out of date.
     pub(super) async fn store_readable(&self) {
-        if self.replica.level() < RECORD_LEVEL {
+        if !self.replica.gate.is_open() {
             return;
         }
         let version = {

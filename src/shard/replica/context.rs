@@ -1,6 +1,6 @@
 //! Group, manifest, store and connections of one replica.
 
-use std::cell::{Cell, OnceCell, Ref, RefCell};
+use std::cell::{OnceCell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -9,12 +9,13 @@ use super::barrier::Barriers;
 use super::reserves::Reserves;
 use super::tasks::Tasks;
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
-use crate::base::limits::{FOUNDED_WITHIN, PAGE_ENTRIES_MAX};
+use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::base::problems::Problems;
 use crate::net::transfer::ServeLimiter;
 use crate::net::transport::{Peer, Transport};
 use crate::raft::Group;
-use crate::state::cluster::Level;
+use crate::shard::migrate::Gate;
+use crate::shard::types::change::ChangeError;
 use crate::state::manifest::{Entry, State};
 use crate::store::segment::{RelativePath, Store, Want};
 use crate::uring::{Dir, Notify, timeout, yield_now};
@@ -39,6 +40,7 @@ pub struct Replica {
     pub(crate) reserves: Reserves,
     /// Notified after every change that a task may wait for: watermarks, announcements, roles.
     pub(crate) changed: Notify,
+    pub(crate) gate: Gate,
     pub(crate) running: Running,
 }
 
@@ -46,8 +48,6 @@ pub struct Replica {
 #[derive(Default)]
 pub(crate) struct Running {
     group: OnceCell<Group<State>>,
-    /// Level of the cluster, as far as this node knows.
-    level: Cell<Level>,
     pub(super) tasks: Rc<Tasks>,
     pub(super) barriers: Barriers,
 }
@@ -56,12 +56,6 @@ impl Replica {
     /// Gives the replica its group.
     pub(crate) fn set_group(&self, group: Group<State>) {
         assert!(self.running.group.set(group).is_ok(), "a shard is started once");
-    }
-
-    /// Notes the level of the cluster, and returns the one before.
-    pub(crate) fn set_level(&self, level: Level) -> Level {
-        self.changed.notify();
-        self.running.level.replace(level)
     }
 
     /// Returns the group. Tasks always have it. A reaction to an applied entry may not, and has to begin a task.
@@ -89,20 +83,21 @@ impl Replica {
         Some(Peer { node: Some(node), address: *self.addresses.borrow().get(&node)? })
     }
 
-    pub(crate) fn level(&self) -> Level {
-        self.running.level.get()
-    }
-
     /// Waits for this time. Returns whether the replica has stopped before its end.
     pub(crate) async fn stops_within(&self, time: Nanos) -> bool {
         timeout(time, self.changed.until(|| self.is_stopped().then_some(()))).await.is_ok()
     }
 
-    /// Returns whether the cluster has this level. The level of a cluster that was just founded is raised within a
-    /// moment, which is waited for.
-    pub(crate) async fn reaches_level(&self, level: Level) -> bool {
-        let is_high = || (self.level() >= level).then_some(());
-        timeout(FOUNDED_WITHIN, self.changed.until(is_high)).await.is_ok()
+    /// Waits until the gate is open. A caller that gets an error has changed nothing.
+    pub(crate) async fn pass_gate(&self, until: Nanos) -> Result<(), ChangeError> {
+        // The wait is boxed, to keep the future of a proposal small.
+        if self.gate.is_open() || Box::pin(self.gate.opens_by(until)).await {
+            Ok(())
+        } else if self.is_stopped() {
+            Err(ChangeError::Stopped)
+        } else {
+            Err(ChangeError::NoLeader { last: self.group().leader() })
+        }
     }
 
     /// Calls a function for each entry of the manifest up to an index. Other tasks run between two pages.

@@ -16,8 +16,8 @@ mod turns;
 pub(crate) use context::segment_want;
 pub use context::{Addresses, Replica};
 pub(crate) use proposals::{
-    Answered, CONDITIONS_LEVEL, Decision, Encoded, FOREIGN_SESSION, FileIdentity, Performed, Prepared,
-    Preparing, Recognition, Rules,
+    Answered, Decision, Encoded, FOREIGN_SESSION, FileIdentity, Performed, Prepared, Preparing, Recognition,
+    Rules,
 };
 pub use proposals::{Attempt, ProposalId, Proposals};
 pub(crate) use reserves::{FullDisks, Reserves, disk_failure};

@@ -49,6 +49,7 @@ impl Replica {
         let tasks = &self.running.tasks;
         tasks.phase.set(if tasks.has_started() { Phase::Stopped } else { Phase::Failed });
         tasks.opened.notify();
+        self.gate.give_up();
     }
 
     /// Ends the tasks that still wait.

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use super::state::Replication;
 use crate::base::config::Work;
 use crate::base::ids::{Digest, Nanos, SegmentId};
-use crate::state::cluster::Level;
 use crate::store::segment::{Arrival, Want};
 use crate::uring::{Core, Priority, sleep, timeout};
 
@@ -68,9 +67,7 @@ impl Replication {
     }
 
     fn may_be_streamed(&self, id: SegmentId) -> bool {
-        self.replica.level() >= Level::STREAMS
-            && self.installed().lacks_by_entry(id)
-            && self.work_of_applied() == Work::Live
+        self.installed().lacks_by_entry(id) && self.work_of_applied() == Work::Live
     }
 
     async fn fetch_unstreamed(self: Rc<Self>) {

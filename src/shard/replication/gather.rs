@@ -7,7 +7,6 @@ use super::state::Replication;
 use crate::base::config::Work;
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::shard::types::change::Durability;
-use crate::state::cluster::Level;
 use crate::state::manifest::Entry;
 use crate::uring::{Notify, timeout};
 
@@ -48,7 +47,7 @@ impl Replication {
     /// Does the same on all members. The announcements of this node ask them for it.
     #[must_use]
     pub(crate) fn hurry_everywhere(&self) -> Impatience<'_> {
-        if !self.is_impatient() && self.replica.level() >= Level::STREAMS {
+        if !self.is_impatient() {
             self.replica.changed.notify();
             self.hidden_landed.notify();
         }
@@ -75,9 +74,7 @@ impl Replication {
     /// Lands an object that gathers, and waits a moment for its file.
     pub(crate) async fn land_gathered(&self, entry: &Entry) {
         let id = entry.id;
-        let is_new = entry.is_object()
-            && self.replica.level() >= Level::STREAMS
-            && self.installed().lacks_by_entry(id);
+        let is_new = entry.is_object() && self.installed().lacks_by_entry(id);
         if is_new && self.is_near(entry) && self.absence(id).is_none() {
             self.end_gathering(id.index);
             let has_landed = || (!self.lacks(id)).then_some(());
@@ -87,7 +84,7 @@ impl Replication {
 
     /// Lands the objects that gather and removes their drafts, so that the directory of a stopped node has them.
     pub(crate) async fn land_before_stop(&self) {
-        if self.replica.level() < Level::STREAMS || self.driver().is_none() || self.replica.is_stopped() {
+        if self.driver().is_none() || self.replica.is_stopped() {
             return;
         }
         let newest = self.gathering.newest.get();
@@ -111,10 +108,8 @@ impl Replication {
     pub(super) fn note_for_gathering(&self, entry: &Entry) {
         let Gathering { newest, here, everywhere, .. } = &self.gathering;
         newest.set(entry.id.index);
-        let may_wait = entry.is_object()
-            && self.replica.level() >= Level::STREAMS
-            && here.get() + everywhere.get() == 0
-            && self.work_of_applied() == Work::Live;
+        let may_wait =
+            entry.is_object() && here.get() + everywhere.get() == 0 && self.work_of_applied() == Work::Live;
         if !may_wait {
             self.end_gathering(entry.id.index);
         }
@@ -134,7 +129,7 @@ impl Replication {
 
     /// Returns whether this node asks the other members to land at once.
     pub(super) fn is_impatient(&self) -> bool {
-        self.gathering.everywhere.get() > 0 && self.replica.level() >= Level::STREAMS
+        self.gathering.everywhere.get() > 0
     }
 
     fn begin_impatience<'a>(&self, count: &'a Cell<usize>) -> Impatience<'a> {

@@ -16,7 +16,6 @@ use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE
 use crate::net::transfer::{Failure, Fetched};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::shard::replica::segment_want;
-use crate::state::cluster::Level;
 use crate::state::manifest::{CommandV7, CommandV9, CommandV13, CommandV16, Entry, InlineFile};
 use crate::store::segment::Want;
 use crate::uring::{Buffer, Core, Permit, deadline, sleep, yield_now};
@@ -37,7 +36,7 @@ impl Replication {
     /// Returns whether other replicas may have got the content of a segment from their logs.
     pub(super) fn may_be_inline(&self, entry: &Entry) -> bool {
         let is_small = (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes);
-        is_small && self.replica.level() >= Level::INLINE && self.replica.members().len() > 1
+        is_small && self.replica.members().len() > 1
     }
 
     /// Returns a segment's file from the log, if the log has it.

@@ -13,7 +13,6 @@ use crate::base::config::Work;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::{INLINE_FILE_BYTES_MAX, LOG_ROOM_INTERVAL};
 use crate::shard::replica::segment_want;
-use crate::state::cluster::Level;
 use crate::state::manifest::Entry;
 use crate::store::segment::{DiskError, Past, SegmentVersion, TrashCause};
 use crate::uring::{Priority, sleep};
@@ -43,7 +42,7 @@ impl Replication {
         {
             return;
         }
-        let is_live = self.replica.level() >= Level::STREAMS && self.work_of_applied() == Work::Live;
+        let is_live = self.work_of_applied() == Work::Live;
         // The note of a bucket's version tells whether a start or a catch-up has met its removal before.
         let is_for_bucket = past.life().is_some() && store.trash.trash_wants(&note_of(entry, cause, past));
         let is_read = self.is_pinned(entry.id);

@@ -10,7 +10,6 @@ use crate::base::limits::INLINE_FILE_BYTES_MAX;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::net::transfer::Driver;
 use crate::shard::replica::FullDisks;
-use crate::state::cluster::Level;
 use crate::uring::{Core, Grant, Reach, Room};
 
 /// Time for which a file that did not fit makes the node count as full. The file is tried again before that.
@@ -70,7 +69,7 @@ impl Replication {
     /// Returns whether this node takes puts although it is full, because the other voters are a majority with room.
     /// Its log has to take their entries anyway.
     pub(crate) fn passes_puts_on(&self) -> bool {
-        self.replica.level() >= Level::STREAMS && !self.lacks_space_in_majority(true)
+        !self.lacks_space_in_majority(true)
     }
 
     fn lacks_space_in_majority(&self, is_own_full: bool) -> bool {

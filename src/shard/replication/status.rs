@@ -10,12 +10,11 @@ use crate::base::stats::TransferStats;
 use crate::base::wire::Announce;
 use crate::net::transfer::{Announced, Driver};
 use crate::shard::types::status_counters::Transfers;
-use crate::state::cluster::Level;
 use crate::uring::Core;
 
-/// Bit of the load that tells a full disk. An earlier build takes such a node for a busy one.
+/// Bit of the load that tells a full disk.
 pub(crate) const LOAD_FULL: u32 = 1 << 31;
-/// Bit of the load that asks the receiver to land its objects at once, from level 16 on.
+/// Bit of the load that asks the receiver to land its objects at once.
 pub(crate) const LOAD_IMPATIENT: u32 = 1 << 30;
 
 /// Readiness target of a node, and what is missing below it.
@@ -121,7 +120,7 @@ impl Replication {
         let installed = self.installed();
         let stuck = &self.stuck.borrow().reasons;
         let are_many = stuck.len() > ANNOUNCE_EXCEPTIONS_MAX / 2;
-        let (mut held_to, mut exceptions) = match are_many && self.replica.level() >= Level::ANNOUNCED_RANGE {
+        let (mut held_to, mut exceptions) = match are_many && self.replica.gate.is_open() {
             true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
             false => installed.held(),
         };

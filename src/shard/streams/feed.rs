@@ -11,7 +11,6 @@ use super::state::Streams;
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::content::{PrivateFile, StreamWrite};
-use crate::state::cluster::Level;
 use crate::uring::{MailReceiver, MailSender, Priority, mailbox};
 
 /// Stream of one or more contents to all holders. Dropping the value ends the stream.
@@ -107,8 +106,7 @@ impl Feed {
         timeout: Nanos,
     ) -> (Self, Option<MailSender<StreamWrite>>) {
         let replica = &streams.replica;
-        let may_leave = replica.level() >= Level::STREAMS_ON_ANY_CORE && !replica.transport.is_silent();
-        let cores = streams.cores.get().filter(|_| may_leave);
+        let cores = streams.cores.get().filter(|_| !replica.transport.is_silent());
         let (place, _running) = cores.map(|cores| cores.choose(bytes)).unwrap_or_default();
         if let Some((cores, place)) = cores.zip(place) {
             let (pass, serving) = Pass::of(streams);

@@ -154,8 +154,8 @@ impl Batch {
         self.once(token)
     }
 
-    /// Names the batch as an attempt of a call, counted from 1. From level 16 on, it is refused once a higher attempt
-    /// has succeeded. Unlike with [`once`](Self::once), several attempts may be performed, in their order.
+    /// Names the batch as an attempt of a call, counted from 1. It is refused once a higher attempt has succeeded.
+    /// Unlike with [`once`](Self::once), several attempts may be performed, in their order.
     #[doc(hidden)]
     pub fn attempt_of(mut self, call: &str, number: u32) -> Self {
         self.attempt = Some(CallAttempt::new(call, number));
@@ -200,14 +200,9 @@ impl Batch {
         })
     }
 
-    /// Returns whether any step gives a path a file. Only such a batch needs level 13.
-    pub(crate) fn has_files(&self) -> bool {
-        self.steps.iter().any(|step| step.target().is_some())
-    }
-
-    /// Checks the number of operations, if this many puts go by a hidden path.
-    pub(crate) fn check_length(&self, hidden: usize) -> Result<(), ChangeError> {
-        match self.paths().count() + hidden {
+    /// Checks the number of operations, if this many puts do not travel in the log.
+    pub(crate) fn check_length(&self, large: usize) -> Result<(), ChangeError> {
+        match self.paths().count() + large {
             0 => Err(ChangeError::refused(Refusal::BatchEmpty)),
             1..=BATCH_OPERATIONS_MAX => Ok(()),
             more => {

@@ -28,7 +28,7 @@ pub struct LivePage {
     pub has_more: bool,
     /// Log index of the manifest.
     pub index: u64,
-    /// Time of the log. `None` below level 17.
+    /// Time of the log. `None` until an entry has brought one.
     pub clock: Option<LogClock>,
 }
 
@@ -104,7 +104,7 @@ pub struct LiveBucket {
     pub bytes: u64,
     /// Number of open uploads.
     pub uploads: u64,
-    /// Time of the log at the creation. It is 0 below level 17.
+    /// Time of the log at the creation. It is 0 if the log had no time then.
     pub created: u64,
     /// Seconds for which the trash keeps its versions, if it has a time of its own.
     pub keep_seconds: Option<u64>,

@@ -181,8 +181,7 @@ pub enum ChangeError {
         /// State of the manifest that contradicts it.
         why: String,
     },
-    /// The batch has conditions or a token, and the cluster's level is too low: some member may run an older build.
-    /// Upgrade all members and raise the level (`EngineAdmin::raise_level`). Nothing was sent.
+    /// This version does not return this error. A feature that needs a higher level is refused as `NeedsLevel`.
     #[error("the cluster's level is too low for conditions or tokens; upgrade all members, then raise it")]
     LevelTooLow,
     /// Another node holds the lease for this work, or this node has lost it since it began the change. The change did
@@ -236,10 +235,9 @@ pub enum ChangeError {
         /// Path that was to get the content.
         path: String,
     },
-    /// The batch writes files, which needs a higher level of the cluster. Nothing was sent.
-    #[error(
-        "a commit of files needs level {level} of the cluster; upgrade all members, then raise the level"
-    )]
+    /// The batch uses a feature that needs a higher level than the cluster has. This is the one refusal for every such
+    /// feature. Nothing was sent.
+    #[error("the change needs level {level} of the cluster; upgrade all members, then raise the level")]
     NeedsLevel {
         /// Level that the batch needs.
         level: u32,

@@ -1,4 +1,4 @@
-//! Conditions of a batch. Members apply them from level 3 of the cluster on.
+//! Conditions of a batch.
 
 use crate::base::ids::{LogIndex, SegmentId};
 use crate::state::manifest;

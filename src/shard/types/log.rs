@@ -116,7 +116,7 @@ pub struct LogRecord {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The cluster's level is below 10: some member may run an older build.
+    /// This version does not return this error.
     #[error("the cluster's level is too low for a log, which needs 10; upgrade all members, then raise it")]
     LevelTooLow,
     /// The name is not a path in the shard's directory.

@@ -61,7 +61,7 @@ impl TailOptions {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TailError {
-    /// The cluster's level is too low: some member may run an older build.
+    /// This version does not return this error.
     #[error("the cluster's level is too low for growing files; upgrade all members, then raise the level")]
     LevelTooLow,
     /// Another node holds the writer lease, or none does.
@@ -175,7 +175,7 @@ pub enum FollowError {
         /// Place up to which the reader's bytes are still part of the tail.
         from: TailPlace,
     },
-    /// A durable reader needs level 10 of the cluster.
+    /// This version does not return this error.
     #[error("the cluster's level is too low for durable readers; upgrade all members, then raise the level")]
     LevelTooLow,
     /// The file cannot be read.

@@ -33,7 +33,7 @@ impl State {
             self.clock.get_or_insert_with(|| LogClock::new(reading)).advance(reading);
         }
         let effect = apply(self);
-        // A leader may not know the level yet. Its change would count as older than it is.
+        // A leader that has just started may not date its entries yet. Its change would count as older than it is.
         if reading.is_none() && self.clock.is_some() && effect.changes.changed() > 0 {
             self.end_era();
         }

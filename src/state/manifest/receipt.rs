@@ -215,9 +215,9 @@ impl State {
         Some((receipt.index, u128::from_le_bytes(receipt.operations).try_into().ok()?))
     }
 
-    /// Returns whether a batch has left a receipt. The cluster then has level 9.
-    #[must_use]
-    pub fn has_receipts(&self) -> bool {
+    /// Returns whether a batch has left a receipt.
+    #[cfg(test)]
+    pub(super) fn has_receipts(&self) -> bool {
         !self.receipts.by_index.is_empty()
     }
 }

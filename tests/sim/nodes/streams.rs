@@ -1,7 +1,6 @@
 //! Streams of puts: their pace beside slow, full and failing holders, and what their proposer may conclude.
 
 use ringway::broken::{self, Broken};
-use ringway::cluster::Level;
 use ringway::config::Rates;
 use ringway::engine::ChangeError;
 use ringway::ids::{Nanos, NodeId, ShardId};
@@ -58,7 +57,7 @@ impl Scene {
     /// Writes a content of unknown length, in pieces of random sizes.
     fn stream(&mut self, node: NodeId, mut content: &[u8]) -> Result<PutStream, Found> {
         let shard = handle(&self.cluster, node);
-        let stream = self.cluster.answer_of(PutStream::begin(&shard, None))?.expect("the level is high");
+        let stream = self.cluster.answer_of(PutStream::begin(&shard, None))?.expect("a majority runs");
         while !content.is_empty() {
             let piece =
                 content.split_off(..content.len().min(self.chance.below(200_000))).expect("it has them");
@@ -124,33 +123,30 @@ fn handle(cluster: &Cluster, node: NodeId) -> Shard {
 }
 
 #[test]
-fn the_bytes_of_puts_take_turns_on_the_other_cores_from_level_18_on() {
-    for level in [Level::DATED, Level::STREAMS_ON_ANY_CORE] {
-        seeds::campaign(Seeds::all_of(1..=1), |seed| {
-            let shape = Shape { shards: 1, cores: 3, has_placement: true, ..three() };
-            let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-            cluster.hosts.iter_mut().for_each(|host| host.held_at = Some(level));
-            cluster.working = false;
-            cluster.go_on(secs(5))?;
-            let shard = handle(&cluster, NodeId(1));
-            for path in ["a", "b"] {
-                cluster.answer_of(shard.put(path, vec![7; MIB]))?.expect("all nodes run");
-            }
-            cluster.go_on(secs(1))?;
-            // The shard runs on the second core.
-            let expected = if level == Level::DATED { [0, 2, 0] } else { [1, 0, 1] };
-            for node in cluster.nodes() {
-                let status = cluster.host(node).engine().expect("it runs").status();
-                let cores = cluster.answer_of(status)?.expect("it answers").cores;
-                let moved = cores.iter().map(|core| match node {
-                    NodeId(1) => core.transport.payload_bytes_out / 2,
-                    _ => core.transport.payload_bytes_in,
-                });
-                assert_eq!(Vec::from_iter(moved), expected.map(|puts| puts * MIB as u64), "{level}, {node}");
-            }
-            Ok(())
-        });
-    }
+fn the_bytes_of_puts_take_turns_on_the_other_cores() {
+    seeds::campaign(Seeds::all_of(1..=1), |seed| {
+        let shape = Shape { shards: 1, cores: 3, has_placement: true, ..three() };
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+        cluster.working = false;
+        cluster.go_on(secs(5))?;
+        let shard = handle(&cluster, NodeId(1));
+        for path in ["a", "b"] {
+            cluster.answer_of(shard.put(path, vec![7; MIB]))?.expect("all nodes run");
+        }
+        cluster.go_on(secs(1))?;
+        // The shard runs on the second core.
+        let expected = [1, 0, 1];
+        for node in cluster.nodes() {
+            let status = cluster.host(node).engine().expect("it runs").status();
+            let cores = cluster.answer_of(status)?.expect("it answers").cores;
+            let moved = cores.iter().map(|core| match node {
+                NodeId(1) => core.transport.payload_bytes_out / 2,
+                _ => core.transport.payload_bytes_in,
+            });
+            assert_eq!(Vec::from_iter(moved), expected.map(|puts| puts * MIB as u64), "{node}");
+        }
+        Ok(())
+    });
 }
 
 /// The flush of the drafts is the first one, and that of the entry the second.

@@ -28,16 +28,12 @@ const ORIGIN: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 const THIRD: NodeId = NodeId(3);
 
-/// Founds a cluster at the newest level.
 fn found(seed: u64) -> Result<Cluster, Found> {
     let shape = Shape { shards: 1, snapshot_entries: 16, ..three() };
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     assert!(cluster.until(secs(20), |cluster| cluster.is_founded())?);
-    cluster.go_on(secs(2))?;
-    let raised = cluster.host(ORIGIN).engine().expect("it runs").raise_level(secs(20));
-    cluster.answer_of(raised)?.expect("the level rises");
-    cluster.go_on(secs(1))?;
+    cluster.go_on(secs(3))?;
     Ok(cluster)
 }
 
@@ -248,16 +244,23 @@ fn slow_a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
 #[ignore = "CI tier"]
 fn slow_a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        // This cluster's level has no call-backs, so the origin gets answers from the leader, and no entries.
         let cluster = &mut founded(seed, three())?;
         let [leader, origin, other] = leader_first(cluster);
+        // The origin gets answers from the leader, and no entries. It cannot call back, and without a vote it makes no
+        // other node take the lead.
+        let engine = cluster.host(leader).engine().expect("it runs").clone();
+        let demoted = engine.admin().set_member_role(origin, ringway::admin::MemberRole::NonVoter, secs(10));
+        cluster.answer_of(demoted)?.expect("a majority runs");
+        cluster.go_on(secs(3))?;
         put(cluster, origin, "opens the session", LARGE)?;
+        cluster.sim.fault(origin, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Connect).times(u64::MAX));
         cluster.sim.set_wall(leader, origin, Wall::Drops);
         let sealed = seal(cluster, origin, "ahead", LARGE);
         cluster.answer_of(handle(cluster, origin).enqueue(sealed))?.expect("it is queued");
         let named = |cluster: &Cluster, kind| problems(cluster, other, kind).0 == ["ahead"];
         assert!(!cluster.until(secs(20), |cluster| named(cluster, ProblemKind::FileLost))?);
         assert!(named(cluster, ProblemKind::FileUnavailable));
+        cluster.sim.clear_faults(origin);
         cluster.sim.heal();
         cluster.until(secs(60), |cluster| {
             has(cluster, other, "ahead") || named(cluster, ProblemKind::FileLost)

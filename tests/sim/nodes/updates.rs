@@ -113,7 +113,9 @@ fn slow_the_newest_version_takes_its_name_back_from_one_that_landed_there_late()
 fn superseded_untold(seed: u64) -> Result<(), Found> {
     let mut cluster = founded(seed)?;
     let [_, one, other] = leader_first(&cluster);
-    let files = vec![(PATH.to_owned(), content(seed, 5000).to_vec())];
+    // The versions are fetched, and do not travel in the log.
+    cluster.ledger.bytes_min = 17_000;
+    let files = vec![(PATH.to_owned(), content(seed, 17_000).to_vec())];
     cluster.ask(one, SHARD, files, options_for(Durability::Landed(3)));
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     // The removal of the first version is still unfinished when the second one is held.

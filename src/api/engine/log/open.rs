@@ -56,9 +56,6 @@ async fn open(
     files.check_name()?;
     let until = Core::current().now().plus(options.open_timeout);
     files.list(shard, until).await?;
-    if !shard.tails.takes_logs().await {
-        return Err(LogError::LevelTooLow);
-    }
     let (mut tails, last_sealed) = fence(&files, shard, until, is_dropped).await?;
     let last_epoch = tails.values().last().expect("the fence holds a file").epoch();
     let anchor = tails.remove(&ANCHOR);

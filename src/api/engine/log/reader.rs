@@ -127,7 +127,7 @@ async fn read(
     while !request.is_over()? && !is_dropped() {
         let at = request.at;
         let path = files.path(request.at.file);
-        locate(files, shard, at).await?;
+        locate(files, shard, at)?;
         let place =
             TailPlace { offset: at.offset.saturating_add(bytes.len() as u64), ..TailPlace::default() };
         let reader = request.reader.clone();
@@ -144,7 +144,7 @@ async fn read(
                 (found.bytes.is_empty(), found.is_end)
             }
             Err(FollowError::Gap { .. } | FollowError::Removed) => {
-                return locate(files, shard, at).await.and(Err(LogError::Position { position: at }));
+                return locate(files, shard, at).and(Err(LogError::Position { position: at }));
             }
             Err(FollowError::Stopped) => return Err(LogError::Stopped),
             Err(error) => {
@@ -178,40 +178,29 @@ async fn read(
 }
 
 /// Refuses a position whose records will never come.
-async fn locate(files: &Files, shard: &shard::Shard, at: LogPosition) -> Result<(), LogError> {
+fn locate(files: &Files, shard: &shard::Shard, at: LogPosition) -> Result<(), LogError> {
     let path = files.path(at.file);
     let machine = shard.group().machine();
-    {
-        let state = machine.borrow();
-        match state.by_path(&path) {
-            _ if at.file == ANCHOR => return Err(LogError::Position { position: at }),
-            Some(entry) if at.offset > entry.bytes => return Err(LogError::Position { position: at }),
-            Some(entry) if shard.replication.is_beyond_repair(entry.id) => {
-                return Err(LogError::Damaged { path, offset: at.offset });
-            }
-            Some(_) => return Ok(()),
-            None if state.growing(&path).is_some() => return Ok(()),
-            None => {}
+    let state = machine.borrow();
+    match state.by_path(&path) {
+        _ if at.file == ANCHOR => return Err(LogError::Position { position: at }),
+        Some(entry) if at.offset > entry.bytes => return Err(LogError::Position { position: at }),
+        Some(entry) if shard.replication.is_beyond_repair(entry.id) => {
+            return Err(LogError::Damaged { path, offset: at.offset });
         }
-        // Files are created in order, so a file before an existing one was removed.
-        let mut all = files.sealed(&state);
-        all.extend(files.growing(&state).into_keys().filter(|number| *number != ANCHOR));
-        match all.iter().copied().min() {
-            Some(first) if first > at.file => {
-                return Err(LogError::Trimmed { first: LogPosition::new(first, 0) });
-            }
-            Some(_) if all.iter().any(|number| *number > at.file) => {
-                return Err(LogError::Damaged { path, offset: at.offset });
-            }
-            Some(_) => return Ok(()),
-            None => {}
-        }
+        Some(_) => return Ok(()),
+        None if state.growing(&path).is_some() => return Ok(()),
+        None => {}
     }
-    // A node without a leader may not know the level yet.
-    if shard.group().leader().is_some() && !shard.tails.takes_logs().await {
-        Err(LogError::LevelTooLow)
-    } else {
-        Ok(())
+    // Files are created in order, so a file before an existing one was removed.
+    let mut all = files.sealed(&state);
+    all.extend(files.growing(&state).into_keys().filter(|number| *number != ANCHOR));
+    match all.iter().copied().min() {
+        Some(first) if first > at.file => Err(LogError::Trimmed { first: LogPosition::new(first, 0) }),
+        Some(_) if all.iter().any(|number| *number > at.file) => {
+            Err(LogError::Damaged { path, offset: at.offset })
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -20,7 +20,6 @@ use crate::base::wire::{
 use crate::net::transport::{Stream, StreamError, StreamReceiver, StreamSender};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
 use crate::shard::types::caller::Caller;
-use crate::state::cluster::Level;
 use crate::state::manifest::{
     Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, CommandV16, State,
 };
@@ -40,10 +39,10 @@ impl Proposals {
         }
     }
 
-    /// Returns a command as this node logs it while it leads: with its time, from level 17 on. After a start, the
-    /// manifest may show that level before the cluster group.
+    /// Returns a command as this node logs it while it leads: with its time. Behind a closed gate, that is so only if
+    /// the log has a time already.
     fn for_log(&self, command: Encoded<'_>) -> CommandBytes {
-        if self.replica.level() >= Level::DATED || self.replica.manifest().clock().is_some() {
+        if self.replica.gate.is_open() || self.replica.manifest().clock().is_some() {
             CommandBytes::dated(command.bytes, command.format, Core::current().wall())
         } else {
             command.to_command()

@@ -22,7 +22,7 @@ mod state;
 pub use attempt::Attempt;
 pub(crate) use attempt::Encoded;
 pub(crate) use prepared::{FileIdentity, Prepared, Rules};
-pub(crate) use propose::{Answered, CONDITIONS_LEVEL, Decision, FOREIGN_SESSION, Performed};
+pub(crate) use propose::{Answered, Decision, FOREIGN_SESSION, Performed};
 pub(crate) use repetition::Recognition;
 pub use session_numbers::ProposalId;
 pub(crate) use state::Preparing;

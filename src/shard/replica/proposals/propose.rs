@@ -18,15 +18,11 @@ use crate::base::log_target;
 use crate::raft::GroupRole;
 use crate::shard::types::caller::Caller;
 use crate::shard::types::change::ChangeError;
-use crate::state::cluster::Level;
 use crate::state::manifest::{CommandV3, CommandV10, Outcome, Refusal, Ticket};
 use crate::uring::{Core, deadline, sleep, timeout};
 
 /// Pause between attempts while there is no leader.
 const RETRY: Nanos = Nanos::from_millis(20);
-/// Level of the cluster from which on members apply conditions.
-pub(crate) const CONDITIONS_LEVEL: Level = Level(3);
-
 /// Pause before the leader is looked for again, when nobody waits for it.
 const RETRY_IDLE: Nanos = Nanos::from_secs(1);
 /// Reason with which a batch is refused that is not in this node's own session.
@@ -194,6 +190,7 @@ impl Proposals {
         callers: &[Caller],
         until: Nanos,
     ) -> Result<Answered, ChangeError> {
+        self.replica.pass_gate(until).await?;
         let mut was_sent = false;
         let mut last = None;
         loop {

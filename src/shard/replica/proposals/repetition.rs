@@ -14,7 +14,6 @@ use super::state::Proposals;
 use crate::base::ids::{Digest, LogIndex, Nanos};
 use crate::base::limits::RECEIPTS_MAX;
 use crate::shard::types::change::ChangeError;
-use crate::state::cluster::Level;
 use crate::state::manifest::{self, BatchName, Label, Operation, Outcome, Tier};
 use crate::store::records::Change;
 
@@ -64,14 +63,12 @@ impl Proposals {
         if let (Recognition::Token(token), Some(mark)) = (recognition, batch.mark) {
             return Some(BatchName::of_attempt(token, mark));
         }
-        // After a start, the manifest may show the level before the cluster group does.
-        let has_level = || self.replica.level() >= Level::RECEIPTS || self.replica.manifest().has_receipts();
         match recognition {
             Recognition::Token(token) if *rules == Rules::Objects => {
                 Some(BatchName::of_token(token, &as_asked(operations, copies)))
             }
             Recognition::Token(token) => Some(BatchName::of_token(token, operations)),
-            Recognition::Files(_) if !identities.is_empty() && has_level() => {
+            Recognition::Files(_) if !identities.is_empty() => {
                 let conditions: Vec<manifest::Condition> =
                     conditions.iter().cloned().map(Into::into).collect();
                 Some(BatchName::of_files(self.replica.node, &conditions, operations, identities))

@@ -1,4 +1,4 @@
-//! Commands of level 16 that do no harm if they are applied twice. They need neither a session nor a lease.
+//! Commands that do no harm if they are applied twice. They need neither a session nor a lease.
 
 use super::attempt::Encoded;
 use super::state::Proposals;
@@ -6,7 +6,6 @@ use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::base::limits::ENTRY_BYTES_MAX;
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::condition::Condition;
-use crate::state::cluster::Level;
 use crate::state::manifest::{CallAttempt, CommandV16, Outcome, Refusal};
 
 impl Proposals {
@@ -33,7 +32,7 @@ impl Proposals {
     /// Sees to it that no earlier attempt commits after this one has succeeded. That takes an entry only if a receipt
     /// has answered this one.
     pub(crate) async fn supersede(&self, attempt: CallAttempt, until: Nanos) -> Result<(), ChangeError> {
-        if !self.has_streams() || self.replica.manifest().refuses_before(attempt) {
+        if self.replica.manifest().refuses_before(attempt) {
             return Ok(());
         }
         let recorded = Box::pin(self.propose_sessionless(CommandV16::Supersede(attempt), until)).await;
@@ -41,15 +40,7 @@ impl Proposals {
         recorded.map(drop).map_err(|_| ChangeError::OutcomeUnknown)
     }
 
-    /// Returns whether the cluster has level 16. After a start, the manifest may show that before the cluster group.
-    pub(crate) fn has_streams(&self) -> bool {
-        self.replica.level() >= Level::STREAMS || self.replica.manifest().floor().is_some()
-    }
-
     async fn propose_sessionless(&self, command: CommandV16, until: Nanos) -> Result<LogIndex, ChangeError> {
-        if !self.has_streams() {
-            return Err(ChangeError::NeedsLevel { level: Level::STREAMS.0 });
-        }
         let bytes = command.encode();
         if bytes.len() > ENTRY_BYTES_MAX {
             return Err(ChangeError::refused(Refusal::EntryTooLong { bytes: bytes.len() as u64 }));
