@@ -313,7 +313,7 @@ fn may_delete(
         return false;
     };
     // As a member the node also learns which growing files were sealed or removed without it.
-    if verdict.short.without_copy > 0 || (is_exact && verdict.growing.count > 0) {
+    if verdict.short.without_copy > 0 || verdict.growing.count > 0 {
         report(node, id, Some(replica), Some(ReplicaState::Copying));
     }
     verdict.is_clear()
