@@ -110,8 +110,8 @@ impl ShardAdmin<'_> {
     }
 
     /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
-    /// appends may then be lost. This ends the problem `growing_file_behind`. Below level 10, it lets the voters change
-    /// although the new ones lack a file that has no writer.
+    /// appends may then be lost. This ends the problem `growing_file_behind`. It also lets the voters change although
+    /// the new ones lack a file of an earlier version that is not adopted yet.
     ///
     /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
     /// no member that answers has such a file.

@@ -49,7 +49,7 @@ impl Shard {
                 self.uploads.follow(state);
                 self.events.log().installed_snapshot(state.applied());
                 self.tails.compare(state);
-                self.tails.entries_skipped(previous.applied(), state.applied());
+                self.tails.entries_skipped(state.applied());
                 self.replication.derive_soon();
                 self.fence_applied(state, true);
             }

@@ -64,10 +64,8 @@ impl Shard {
     /// Returns the length of a growing file, once this node has its acknowledged bytes. `None` if there is none.
     fn growing_end(&self, path: &str) -> Result<Option<u64>, NodeError> {
         match self.catch_up_tail(path, STEP_TIME).wait() {
-            // Below level 10, only its copies tell of a file.
-            Err(TailError::Removed | TailError::LevelTooLow) => {
-                Ok(self.status_of(path)?.map(|tail| tail.place.offset))
-            }
+            // Only its copies tell of a file without an entry.
+            Err(TailError::Removed) => Ok(self.status_of(path)?.map(|tail| tail.place.offset)),
             end => end.map(|end| Some(end.offset)).map_err(failed),
         }
     }

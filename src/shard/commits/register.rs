@@ -34,13 +34,13 @@ impl Commits {
         let rules = epoch.map_or(Rules::Files, |epoch| Rules::Seal { epoch });
         let mut pending = Pending::begin(self, Prepared { rules, ..Prepared::default() }).await;
         let added = match epoch {
-            // The replicas have the bytes of a listed file already.
+            // The replicas have the bytes already.
             Some(_) => pending.add(&changes[0], FileSource::File).await,
             None => pending.add_files(&changes).await,
         };
         if added.is_ok() {
             pending.end_digests();
-            if let Err(refusal) = sealing.confirm(options.timeout).await {
+            if let Err(refusal) = sealing.confirm() {
                 pending.withdraw(&ChangeError::Changed { path: changes[0].path().to_owned() }).await;
                 return Err(refusal);
             }

@@ -246,15 +246,12 @@ impl Tails {
         }
         paths.sort_unstable();
         paths.dedup();
-        let end = |Wanted { path, id, goal, end }: Wanted| match (end, goal) {
-            (Some(end), _) if blank.contains(&path) => {
-                Some(GrowingEnd { place: TailPlace::default(), ..end })
-            }
-            (Some(end), _) => Some(end),
-            (None, _) if id.is_none() && !self.lists_tails() => None,
-            (None, Ok(_)) => Some(GrowingEnd::absent(&path, "the node's copy lacks acknowledged appends")),
-            (None, Err(error)) => Some(GrowingEnd::absent(&path, error)),
+        let end = |Wanted { path, goal, end, .. }: Wanted| match (end, goal) {
+            (Some(end), _) if blank.contains(&path) => GrowingEnd { place: TailPlace::default(), ..end },
+            (Some(end), _) => end,
+            (None, Ok(_)) => GrowingEnd::absent(&path, "the node's copy lacks acknowledged appends"),
+            (None, Err(error)) => GrowingEnd::absent(&path, error),
         };
-        (paths, at.files.into_iter().filter_map(end).collect())
+        (paths, at.files.into_iter().map(end).collect())
     }
 }

@@ -1,4 +1,4 @@
-//! Decides whether a growing file without an entry has ended. Such files exist below level 10.
+//! Decides whether a growing file without an entry has ended.
 //!
 //! The log names paths, and a path may be used again. A copy can be ahead of the log: a start applies entries again.
 //! So an entry ends a copy only if the copy is known to precede it. Any other copy is doubted, as are all copies after
@@ -24,31 +24,23 @@ const BARRIER: Nanos = Nanos::from_secs(2);
 const LOOK: Nanos = Nanos::from_secs(5);
 
 impl Tails {
-    /// Reacts to entries that this node has not seen, after the first index and up to the second one.
-    pub(crate) fn entries_skipped(self: &Rc<Self>, from: LogIndex, to: LogIndex) {
+    /// Reacts to entries up to this index that this node has not seen.
+    pub(crate) fn entries_skipped(self: &Rc<Self>, to: LogIndex) {
         let ends = &self.doubts;
         ends.last.set(ends.last.get().max(to));
         if ends.is_loaded.get() {
-            self.all().iter().for_each(|tail| self.doubt_tail(tail, from, None));
+            self.all().iter().for_each(|tail| self.doubt_tail(tail, None));
         }
     }
 
-    /// Returns the index up to which a writer on this node knows that its file has not ended.
-    pub(super) fn unsealed_to(&self, tail: &Tail) -> LogIndex {
-        tail.doubt.borrow().as_ref().map_or_else(|| self.applied_to(), |doubt| doubt.unsealed_to)
-    }
-
     /// Lets the other voters decide whether the file of a copy still grows.
-    pub(super) fn doubt_tail(self: &Rc<Self>, tail: &Tail, from: LogIndex, deleted: Option<&Rc<Entry>>) {
+    pub(super) fn doubt_tail(self: &Rc<Self>, tail: &Tail, deleted: Option<&Rc<Entry>>) {
         if tail.id().is_some() {
             return;
         }
         let mut doubt = tail.doubt.borrow_mut();
-        let doubt = doubt.get_or_insert_with(|| Doubt {
-            unsealed_to: from.max(LogIndex(1)),
-            deleted: None,
-            problems: self.replica.problems.reporter(),
-        });
+        let doubt =
+            doubt.get_or_insert_with(|| Doubt { deleted: None, problems: self.replica.problems.reporter() });
         doubt.deleted = deleted.cloned().or(doubt.deleted.take());
         let ends = &self.doubts;
         ends.count.set(ends.count.get() + 1);
@@ -104,7 +96,6 @@ impl Tails {
         let Some(doubt) = doubt.as_ref().filter(|doubt| is_engines && doubt.deleted.is_none()) else {
             return false;
         };
-        tail.stop_writer(false);
         let problem = Problem::new(
             ProblemKind::GrowingFileBehind,
             "most voters lack this growing file of the node's engine; they never got it, or it was deleted \

@@ -59,10 +59,10 @@ enum Promise {
 }
 
 impl Candidacy {
-    /// Returns the candidacy of the node that has just opened a listed file.
+    /// Returns the candidacy of the node that has just opened a file.
     pub(super) fn of(file: &GrowingFile, is_completion: bool) -> Self {
         let ballot = Ballot { epoch: file.epoch, node: file.writer };
-        let claim = Claim { ballot, known: file.changed_at, id: Some(file.id), is_completion };
+        let claim = Claim { ballot, known: file.changed_at, id: file.id, is_completion };
         Self {
             claim,
             voters: file.voters.clone(),
@@ -86,7 +86,7 @@ impl Tails {
         let (history, is_partial) = self.promise_own(tail, claim).await?;
         note(&mut election, (self.replica.node, self.replica.incarnation), history, is_partial);
         let mut others: BTreeSet<NodeId> = voters.iter().map(|(node, _)| *node).collect();
-        others.extend(self.replica.members().into_iter().filter(|_| claim.id.is_some()));
+        others.extend(self.replica.members());
         others.retain(|node| *node != self.replica.node && !is_unpromised);
         let ask = async |node| (node, self.ask_promise(node, &tail.path, claim).await);
         let mut asked: FuturesUnordered<_> = others.into_iter().map(&ask).collect();
@@ -108,9 +108,7 @@ impl Tails {
             }
         }
         drop(asked);
-        if claim.id.is_some() {
-            election.settle_for(listed_quorum(voters.len(), *copies));
-        }
+        election.settle_for(listed_quorum(voters.len(), *copies));
         let (node, history) = election.best(self.replica.node).expect("this node has promised");
         if !election.is_won() {
             self.go_on_without_quorum(tail, candidacy, &election)
@@ -122,8 +120,8 @@ impl Tails {
 
     /// Returns whether a majority of the voters has promised no later writer. A refusal is noted in `writing`.
     pub(super) async fn is_latest(&self, tail: &Tail, writing: &Writing) -> Result<(), TailError> {
-        let claim = self.claim_of(tail, writing);
-        let voters = self.voters_of(writing);
+        let claim = writing.claim.get();
+        let voters = writing.voters();
         let others = voters.iter().filter(|(node, _)| *node != self.replica.node);
         let ask = async |voter: &(NodeId, _)| (*voter, self.ask_promise(voter.0, &tail.path, &claim).await);
         let mut asked: FuturesUnordered<_> = others.map(&ask).collect();
@@ -150,12 +148,12 @@ impl Tails {
         candidacy: &Candidacy,
         election: &Election,
     ) -> Result<(), TailError> {
-        let Candidacy { claim, voters, copies } = candidacy;
+        let Candidacy { voters, copies, .. } = candidacy;
         let (_, best) = election.best(self.replica.node).expect("this node has promised");
         let found = election.promises();
         let has_all = voters.iter().all(|(node, _)| election.has_answer_of(*node));
         let is_accepted = self.is_loss_accepted(tail.path.as_str(), best.last().0.epoch);
-        if claim.id.is_none() || !(has_all || is_accepted) {
+        if !has_all && !is_accepted {
             return Err(no_quorum(found, quorum(voters.len(), *copies)));
         }
         // The engine of a sole voter may have truncated or deleted its file without a word.
@@ -191,7 +189,6 @@ impl Tails {
         if let Some(epoch) = tail.keeps_engine_from(claim) {
             return Err(defeat(TailError::Superseded { epoch }));
         }
-        tail.is_dated.set(true);
         let answer = self.promise(tail, claim.ballot).await.map_err(|errno| defeat(disk(errno)))?;
         if answer.answer != TailAnswer::Done {
             return Err(Defeat {

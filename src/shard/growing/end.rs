@@ -1,7 +1,7 @@
 //! Ends the copy of a growing file when the file is sealed, deleted or removed.
 //!
-//! The seal of a listed file has every acknowledged append. Below level 10 it may lack some. These are never dropped:
-//! they go to the quarantine, and are a problem while they are there.
+//! The seal of a listed file has every acknowledged append. That of an unlisted file may lack some. These are never
+//! dropped: they go to the quarantine, and are a problem while they are there.
 
 use std::rc::Rc;
 
@@ -65,7 +65,7 @@ impl Tails {
             Some(tail) if tail.precedes(entry.id.index) => {
                 self.end_tail(&tail, End::Registered(Rc::clone(entry)))
             }
-            Some(tail) => self.doubt_tail(&tail, entry.id.index, None),
+            Some(tail) => self.doubt_tail(&tail, None),
             None => {}
         }
     }
@@ -84,7 +84,7 @@ impl Tails {
                 ends.early.borrow_mut().insert(path.to_owned(), (Rc::clone(entry), index));
             }
             Some(tail) if tail.precedes(index) => self.end_tail(&tail, End::Deleted(Rc::clone(entry))),
-            Some(tail) => self.doubt_tail(&tail, entry.id.index, Some(entry)),
+            Some(tail) => self.doubt_tail(&tail, Some(entry)),
             None => {}
         }
     }
@@ -101,7 +101,7 @@ impl Tails {
             }
         }
         self.compare(&self.replica.manifest());
-        self.entries_skipped(LogIndex(1), self.applied_to());
+        self.entries_skipped(self.applied_to());
     }
 
     /// Returns the index up to which this node has applied the log.

@@ -45,10 +45,10 @@ impl Tails {
                 if self.move_file(&tail, &writing, file).await {
                     continue;
                 }
-            } else if claim.is_completion || (is_outbid && !self.lists_tails()) {
+            } else if claim.is_completion {
                 let epoch = file.map_or(0, |file| file.epoch).max(writing.outbid.get());
                 tail.end(&writing, TailError::Superseded { epoch });
-            } else if self.lists_tails() {
+            } else {
                 // A seal waits too: the next epoch would end a later engine that is about to win.
                 let has_later = file.is_some_and(|file| file.engine_epoch > writing.engine_epoch);
                 let is_early = now.since(*rivals.since.get_or_insert(now)) < ELECTED_WITHIN;
@@ -69,7 +69,7 @@ impl Tails {
     pub(super) fn has_last_opening(&self, tail: &Tail, writing: &Writing) -> bool {
         let claim = writing.claim.get();
         let file = self.entry_at(tail.path.as_str());
-        file.is_some_and(|file| Some(file.id) == claim.id && file.epoch == claim.ballot.epoch)
+        file.is_some_and(|file| file.id == claim.id && file.epoch == claim.ballot.epoch)
             && writing.outbid.get() <= claim.ballot.epoch
     }
 
@@ -77,18 +77,18 @@ impl Tails {
     async fn move_file(&self, tail: &Tail, writing: &Writing, file: &GrowingFile) -> bool {
         let aim = self.replica.manifest().aim().clone();
         let is_there = file.voters == aim && file.survives_on == writing.survives_on;
-        let future = writing.placing.take().and_then(|placing| placing.future).filter(|future| {
+        let future = writing.placing.take().future.filter(|future| {
             future.proposed.map_or(future.voters == aim && !is_there, |seen| seen == file.changed_at)
         });
         let due = tail.state.borrow().copy.history.len();
         let future =
             future.or_else(|| (!is_there).then_some(FutureVoters { voters: aim, due, proposed: None }));
         let is_moving = future.is_some();
-        writing.placing.replace(Some(Placing {
+        writing.placing.replace(Placing {
             voters: file.voters.clone(),
             survives_on: file.survives_on,
             future,
-        }));
+        });
         self.count_voters(writing);
         tail.count_majority(writing);
         if is_moving {
@@ -97,7 +97,7 @@ impl Tails {
         tail.changed.notify();
         let propose = || {
             let mut placing = writing.placing.borrow_mut();
-            let future = placing.as_mut()?.future.as_mut()?;
+            let future = placing.future.as_mut()?;
             let has_all = writing.progress.borrow().may_move(&tail.state.borrow().copy.history, future.due);
             (has_all || future.proposed.is_some()).then_some(())?;
             let path = file.path.clone();
@@ -115,8 +115,8 @@ impl Tails {
         is_moving
     }
 
-    /// Opens the file again for the engine that writes it. This adopts a file from before level 10, and goes on after a
-    /// completion or after an opening that has not won. `NoQuorum` and `Busy` allow another attempt.
+    /// Opens the file again for the engine that writes it. It so goes on after a completion, or after an opening
+    /// that has not won. `NoQuorum` and `Busy` allow another attempt.
     async fn resume(
         self: &Rc<Self>,
         tail: &Rc<Tail>,
@@ -125,9 +125,10 @@ impl Tails {
     ) -> Result<(), TailError> {
         let path = tail.path.as_str();
         let claim = writing.claim.get();
-        let check_rival = |file: Option<&GrowingFile>| {
+        let check_rival = |file: &GrowingFile| {
             let epoch = writing.outbid.get();
-            let is_ours = file.is_some_and(|file| is_of_engine(file, writing));
+            // No other engine has opened the file since the one of this writer.
+            let is_ours = file.engine_epoch == writing.engine_epoch;
             if epoch > claim.ballot.epoch && !is_ours {
                 Err(TailError::Superseded { epoch })
             } else {
@@ -135,28 +136,23 @@ impl Tails {
             }
         };
         if let Some(file) = self.entry_at(path) {
-            check_rival(Some(&file))?;
+            check_rival(&file)?;
         }
         self.be_current(Core::current().now()).await?;
-        let file = self.entry_at(path);
-        if writing.is_over() || (claim.id.is_some() && file.as_ref().map(|file| file.id) != claim.id) {
-            return Err(self.why_ended(path));
-        }
-        if !check_rival(file.as_deref())? {
+        let file = self.entry_at(path).filter(|file| file.id == claim.id && !writing.is_over());
+        let file = file.ok_or_else(|| self.why_ended(path))?;
+        if !check_rival(&file)? {
             // This writer must not end a later one that has won.
             self.is_latest(tail, writing).await?;
-            check_rival(file.as_deref())?;
+            check_rival(&file)?;
         }
         let above = rivals.above.max(writing.outbid.get()).max(claim.ballot.epoch);
-        let opened = match file {
-            Some(file) if file.epoch == writing.next_epoch.get() && file.epoch > above => Some(file),
-            file => {
-                let seen = file.as_ref().map_or(0, |file| file.epoch);
-                let opener = Opener::Resumed { seen, engine_epoch: writing.engine_epoch };
-                let is_owned = file.is_some_and(|file| file.is_owned);
-                let until = Core::current().now().plus(ANSWER);
-                self.list_opening(&tail.path, opener, above, is_owned, until).await?
-            }
+        let opened = if file.epoch == writing.next_epoch.get() && file.epoch > above {
+            Some(file)
+        } else {
+            let opener = Opener::Resumed { seen: file.epoch, engine_epoch: writing.engine_epoch };
+            let until = Core::current().now().plus(ANSWER);
+            self.list_opening(&tail.path, opener, above, file.is_owned, until).await?
         };
         let file = opened.filter(|_| !writing.is_over()).ok_or(TailError::Busy)?;
         self.name_folder().await.map_err(|_| TailError::Busy)?;
@@ -182,7 +178,7 @@ impl Tails {
         }
         tail.flush().await.map_err(disk)?;
         writing.claim.set(candidacy.claim);
-        self.begin_term(tail, writing, Some(candidacy.voters));
+        self.begin_term(tail, writing, candidacy.voters);
         tail.take_advance(writing);
         tracing::info!(
             target: log_target::GROWING,
@@ -193,9 +189,4 @@ impl Tails {
         );
         Ok(())
     }
-}
-
-/// Returns whether no other engine has opened the file since the one of this writer.
-fn is_of_engine(file: &GrowingFile, writing: &Writing) -> bool {
-    file.engine_epoch == writing.engine_epoch || (file.engine_epoch == 0 && writing.claim.get().id.is_none())
 }

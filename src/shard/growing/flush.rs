@@ -98,8 +98,8 @@ impl Tail {
         self.flush_with(false).await
     }
 
-    /// Makes the copy durable by a new record. With `is_busy`, more appends follow: the redo log keeps its blocks, and
-    /// the record of a file that is not listed may carry a few bytes. The caller has the turn.
+    /// Makes the copy durable by a new record. With `is_busy`, more appends follow: the redo log keeps its blocks. The
+    /// caller has the turn.
     pub(super) async fn flush_with(&self, is_busy: bool) -> Result<(), Errno> {
         self.assert_turn();
         if self.state.borrow().has_failed {
@@ -159,8 +159,8 @@ impl Tail {
         Some(file)
     }
 
-    /// Returns the next record, and its bytes if they carry the unflushed ones. No entry follows until it is durable.
-    fn next_record(&self, may_carry: bool) -> (TailRecord, Option<Vec<u8>>) {
+    /// Returns the next record. No entry follows until it is durable.
+    fn next_record(&self) -> TailRecord {
         let mut state = self.state.borrow_mut();
         state.redo.close();
         let majority = state.majority();
@@ -175,17 +175,11 @@ impl Tail {
         let copy = state.copy.clone();
         let is_writer = state.is_writer;
         let number = state.number + 1;
-        let record = TailRecord { number, copy, is_writer, path, last_bytes, listing: state.listing };
-        let may_carry = may_carry && !is_writer && state.listing.is_none();
-        let carried = state.unflushed.up_to(record.copy.history.len());
-        let carried = carried.filter(|bytes| may_carry && bytes.len() < TAIL_SLOT_BYTES);
-        let carrying =
-            carried.map(|bytes| TailRecord { last_bytes: bytes.to_vec(), ..record.clone() }.encode());
-        (record, carrying.filter(|bytes| bytes.len() <= TAIL_SLOT_BYTES))
+        TailRecord { number, copy, is_writer, path, last_bytes, listing: state.listing }
     }
 
     async fn flush_all(&self, is_busy: bool) -> Result<(), Errno> {
-        let (record, carrying) = self.next_record(is_busy);
+        let record = self.next_record();
         let file = self.state.borrow().file.clone();
         let record_file = self.state.borrow().record.clone();
         // After a failed flush, the page cache may have bytes that the disk lacks. A failed write may be repeated.
@@ -193,13 +187,13 @@ impl Tail {
             self.state.borrow_mut().has_failed = true;
             errno
         };
-        if let Some(file) = file.filter(|_| carrying.is_none()) {
+        if let Some(file) = file {
             if !(broken::is(Broken::TailRedoLogDropped) && self.state.borrow().redo.has_blocks()) {
                 file.sync_data().await.map_err(distrust)?;
             }
             self.state.borrow_mut().unflushed = Unflushed::None;
         }
-        let mut slot = carrying.unwrap_or_else(|| record.encode());
+        let mut slot = record.encode();
         slot.resize(TAIL_SLOT_BYTES, 0);
         match record_file {
             Some(file) => {

@@ -128,7 +128,7 @@ impl Tails {
         };
         let at = place.offset;
         // The reader comes from a later file of this name, of which this node has not heard yet.
-        if self.lists_tails() && place.epoch > history.last().0.epoch.max(entry.id.index.0) {
+        if place.epoch > history.last().0.epoch.max(entry.id.index.0) {
             return Ok(None);
         }
         let is_offset = request.is_durable && place.epoch == 0 && at <= entry.bytes;

@@ -2,7 +2,7 @@
 //!
 //! The shard's leader *completes* such a file if the file has to move, or if a member lacks bytes or does not know that
 //! a majority has them. It opens the file without a lease, wins an election, and is the writer until every member has
-//! the bytes. A file from before level 10 gets its entry in the same way, from the first member that has a copy.
+//! the bytes. An unlisted file gets its entry in the same way, from the first member that has a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -68,7 +68,7 @@ impl Tails {
                 Nanos(rest.0 * 2).min(LOOK_MAX)
             };
             let has_files = !self.is_empty() || !self.replica.manifest().aim().is_empty();
-            if is_lost || (has_files && self.lists_tails()) {
+            if is_lost || has_files {
                 sleep(LOOK_FIRST).await;
                 let _either = timeout(rest.since(LOOK_FIRST), woken).await;
             } else {
@@ -97,9 +97,6 @@ impl Tails {
     }
 
     fn quiet_files(&self, is_leader: bool) -> Quiet {
-        if !self.lists_tails() {
-            return Quiet::new();
-        }
         let state = self.replica.manifest();
         // A writer that has just ended was heard lately. A move does not wait for that time to pass.
         // A writer that is no member any more sends nothing to new members.

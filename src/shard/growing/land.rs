@@ -84,7 +84,7 @@ impl Tails {
     pub(crate) fn copy_for(self: &Rc<Self>, entry: &Entry) -> Grown {
         let Some(tail) = self.get(entry.path().as_str()) else { return Grown::Absent };
         if !tail.precedes(entry.id.index) {
-            self.doubt_tail(&tail, entry.id.index, None);
+            self.doubt_tail(&tail, None);
             return Grown::Doubted;
         }
         tail.stop_writer(false);

@@ -100,12 +100,6 @@ impl Tails {
         }
     }
 
-    /// Returns whether growing files have entries. After a start, the manifest may show the level before the cluster
-    /// group does.
-    pub(super) fn lists_tails(&self) -> bool {
-        self.replica.gate.is_open() || self.replica.manifest().lists_growing()
-    }
-
     /// Returns the entry of a path, as far as this node has applied the log.
     pub(super) fn entry_at(&self, path: &str) -> Option<Rc<GrowingFile>> {
         self.replica.manifest().growing(path).cloned()
@@ -234,7 +228,7 @@ impl Tails {
         self.wake();
     }
 
-    /// Returns the paths of this node's copies whose files are from before level 10, and still grow.
+    /// Returns the paths of this node's copies whose files have no entry, and still grow.
     pub(super) fn unlisted_paths(&self) -> Vec<String> {
         let is_unlisted = |tail: &Rc<Tail>| {
             let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
@@ -244,7 +238,7 @@ impl Tails {
         self.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
     }
 
-    /// Waits until a file from before level 10 has its entry, if this node knows one at the path.
+    /// Waits until an unlisted file has its entry, if this node knows one at the path.
     async fn until_adopted(&self, path: &str, until: Nanos) -> Result<(), TailError> {
         let is_adopted = || (!self.unlisted_paths().iter().any(|other| other == path)).then_some(());
         deadline(until, self.replica.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
@@ -312,7 +306,7 @@ impl Tail {
         }
     }
 
-    /// Makes this the copy of a listed file, unless it is that of another one. A copy from before level 10 is adopted.
+    /// Makes this the copy of a listed file, unless it is that of another one. An unlisted copy is adopted.
     fn list_as(&self, file: &GrowingFile) {
         let mut state = self.state.borrow_mut();
         let listing = state.listing.get_or_insert(Listing { id: file.id, ..Listing::default() });

@@ -7,7 +7,6 @@ use super::flush::UNFINISHED;
 use super::folder::MARKER;
 use super::state::{AGAIN, Tails};
 use super::tail::Tail;
-use crate::base::ids::LogIndex;
 use crate::base::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::base::log_target;
 use crate::base::problems::{Problem, ProblemKind};
@@ -48,7 +47,7 @@ impl Tails {
             if self.replica.stops_within(AGAIN).await {
                 return;
             }
-            problems = self.load_unread(&folder, |tail| self.doubt_tail(tail, LogIndex(1), None)).await;
+            problems = self.load_unread(&folder, |tail| self.doubt_tail(tail, None)).await;
             self.compare(&self.replica.manifest());
         }
     }

@@ -7,12 +7,12 @@ use super::elect::{ANSWER, Best, Candidacy, Defeat};
 use super::state::{Folder, Tails, disk, parse_path};
 use super::tail::Tail;
 use super::writing::{Claim, Writing};
-use crate::base::ids::{LogIndex, Nanos};
+use crate::base::ids::Nanos;
 use crate::base::log_target;
 use crate::base::wire::{Body, Tail as Step, TailAnswer, TailStep};
 use crate::net::transport::Stream;
 use crate::shard::types::tail::{TailError, TailOptions};
-use crate::state::growing_rules::{Ballot, History, Term, fewest_copies};
+use crate::state::growing_rules::{Ballot, History, Term};
 use crate::state::manifest::{GrowingFile, Opener};
 use crate::store::segment::{RelativePath, copy_range};
 use crate::uring::{Buffer, Core, Priority, sleep, timeout};
@@ -100,7 +100,7 @@ impl Tails {
         attempts: &mut Attempts<'_>,
         standing: &mut Option<Standing>,
     ) -> Result<Option<Rc<Writing>>, TailError> {
-        let index = self.be_current(attempts.until).await?;
+        self.be_current(attempts.until).await?;
         let path = attempts.path.clone();
         if self.get(path.as_str()).is_some_and(|tail| tail.doubt.borrow().is_some()) {
             self.settle_doubts().await;
@@ -111,11 +111,7 @@ impl Tails {
         if !(attempts.is_wanted)() {
             return Err(TailError::Stopped);
         }
-        let stood = match self.lists_tails() {
-            true => self.stand_listed(attempts).await?,
-            false => Some(self.stand_unlisted(attempts, index).await?),
-        };
-        let Some((tail, candidacy)) = stood else { return Ok(None) };
+        let Some((tail, candidacy)) = self.stand(attempts).await? else { return Ok(None) };
         // The reply may have been dropped while the log took the opening.
         if !(attempts.is_wanted)() {
             return Err(TailError::Stopped);
@@ -139,7 +135,7 @@ impl Tails {
     }
 
     /// Gets an epoch from the log, unless the one of the last attempt is still the latest.
-    async fn stand_listed(
+    async fn stand(
         self: &Rc<Self>,
         attempts: &mut Attempts<'_>,
     ) -> Result<Option<(Rc<Tail>, Candidacy)>, TailError> {
@@ -169,21 +165,6 @@ impl Tails {
         let survives_on = file.survives_on.into_iter().chain(options.survives_on).min();
         let candidacy = Candidacy::of(&GrowingFile { survives_on, ..GrowingFile::clone(&file) }, false);
         Ok(self.listed_copy(&file).await?.map(|tail| (tail, candidacy)))
-    }
-
-    /// Draws an epoch above the log's index, as builds below level 10 do.
-    async fn stand_unlisted(
-        &self,
-        Attempts { path, options, above, .. }: &Attempts<'_>,
-        index: LogIndex,
-    ) -> Result<(Rc<Tail>, Candidacy), TailError> {
-        let tail = self.tail_at(path).await?;
-        let epoch = index.0.max(*above).max(tail.state.borrow().copy.promised.epoch) + 1;
-        let ballot = Ballot { epoch, node: self.replica.node };
-        let claim = Claim { ballot, known: self.applied_to(), id: None, is_completion: false };
-        let voters: Vec<_> = self.replica.group().voters().into_iter().collect();
-        let copies = fewest_copies(voters.len(), options.survives_on);
-        Ok((tail, Candidacy { claim, voters, copies }))
     }
 
     /// Completes this node's copy, gives it the engine's name unless there is no engine, and begins the epoch. Returns
@@ -216,15 +197,8 @@ impl Tails {
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
         }
-        if claim.id.is_none() {
-            // A node that became a voter meanwhile may follow an earlier writer.
-            let is_current = self.replica.group().read_barrier(ANSWER).await.is_ok();
-            if !is_current || !self.replica.group().voters().into_iter().eq(voters.iter().copied()) {
-                return Ok(None);
-            }
-        }
         let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
-        if is_registered || tail.is_gone.get() || tail.id() != claim.id {
+        if is_registered || tail.is_gone.get() || tail.id() != Some(claim.id) {
             return Ok(None);
         }
         // No attempt begins anew from here on: the next one would look for the private copy.
@@ -237,7 +211,6 @@ impl Tails {
                 .map_err(disk)?;
             tail.state.borrow_mut().is_writer = true;
         }
-        tail.doubt.take();
         let mut history = best.history;
         let first = Term { epoch: ballot.epoch, generation: 0 };
         history.begin(if claim.is_completion { Term::completion(ballot.epoch) } else { first });
@@ -250,7 +223,7 @@ impl Tails {
         }
         tail.flush().await.map_err(disk)?;
         let writing = Writing::new(*claim, tail.place(), may_write, survives_on);
-        self.begin_term(tail, &writing, claim.id.map(|_| voters.clone()));
+        self.begin_term(tail, &writing, voters.clone());
         let before = tail.writing.replace(Some(Rc::clone(&writing)));
         before.into_iter().for_each(|before| before.end(TailError::Superseded { epoch: ballot.epoch }));
         tail.changed.notify();

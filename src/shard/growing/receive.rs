@@ -130,7 +130,7 @@ impl Tails {
                         .space
                         .grant(Room::of_bytes(step.bytes.len() as u64), Reach::IntoReserve);
                     match room.await {
-                        Ok(_room) => following.append(step, self.replica.gate.is_open()).await,
+                        Ok(_room) => following.append(step).await,
                         Err(_) => Answer::refused(),
                     }
                 }
@@ -173,8 +173,8 @@ impl Tails {
         let (path, writer) = decode_begin(step.bytes)?;
         let Claim { ballot, known, .. } = claim;
         let tail = match claim.id {
-            Some(id) => self.listed_for(&path, &claim, id).await?,
-            None => self.tail_for(&path, ballot, known).await?,
+            LogIndex(0) => self.tail_for(&path, ballot, known).await?,
+            _ => self.listed_for(&path, &claim).await?,
         };
         let turn = tail.turn().await;
         if tail.state.borrow().has_failed || tail.is_gone.get() || tail.keeps_engine_from(&claim).is_some() {
@@ -199,7 +199,8 @@ impl Tails {
     }
 
     /// Returns the copy for a writer of a listed file. Returns `None` if the file has ended.
-    async fn listed_for(&self, path: &RelativePath, claim: &Claim, id: LogIndex) -> Option<Rc<Tail>> {
+    async fn listed_for(&self, path: &RelativePath, claim: &Claim) -> Option<Rc<Tail>> {
+        let id = claim.id;
         let is_known =
             |tail: &Rc<Tail>| tail.id() == Some(id) && tail.state.borrow().copy.promised == claim.ballot;
         if let Some(tail) = self.get(path.as_str()).filter(is_known) {
@@ -374,7 +375,7 @@ impl Following {
         state.copy.promised != self.ballot || state.rewrites != self.number || self.tail.is_gone.get()
     }
 
-    async fn append(&mut self, step: &Step<'_>, may_carry: bool) -> Answer {
+    async fn append(&mut self, step: &Step<'_>) -> Answer {
         let _turn = self.tail.turn().await;
         if self.is_over() {
             return Answer::of(&self.tail, TailAnswer::Superseded);
@@ -420,8 +421,7 @@ impl Following {
             is_behind && (step.sync || now.since(state.flushed_at) >= TAIL_SYNC_INTERVAL)
         };
         self.confirm();
-        let is_busy = step.sync && may_carry;
-        if (is_flush_due || self.tail.may_rest(false)) && self.tail.flush_with(is_busy).await.is_err() {
+        if (is_flush_due || self.tail.may_rest(false)) && self.tail.flush_with(step.sync).await.is_err() {
             return Answer::refused();
         }
         self.tail.changed.notify();

@@ -64,7 +64,7 @@ impl Tails {
         within: Nanos,
     ) -> Result<usize, TailError> {
         let (tail, writing) = self.written(path, epoch)?;
-        if let Some(asked) = replicas.filter(|asked| *asked > self.voters_of(&writing).len()) {
+        if let Some(asked) = replicas.filter(|asked| *asked > writing.voters().len()) {
             // Any node of the cluster may yet get a copy.
             let mut nodes: BTreeSet<NodeId> = self.replica.members().into_iter().collect();
             nodes.extend(self.replica.addresses.borrow().keys());

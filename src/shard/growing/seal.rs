@@ -1,8 +1,6 @@
 //! Seals a growing file: registers it while its writer is still the latest one, and a majority has every byte.
 //!
-//! The registration of a listed file names the writer's epoch, and the manifest refuses it after a later opening. Below
-//! level 10 the log knows no epochs. A majority then confirms the writer right before the proposal, and `end` keeps the
-//! appends of a writer that opens the file between that confirmation and the commit.
+//! The registration names the writer's epoch, and the manifest refuses it after a later opening.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,10 +16,7 @@ use crate::shard::types::change::ChangeError;
 use crate::shard::types::tail::TailError;
 use crate::state::growing_rules::History;
 use crate::store::records::{Change, NewSegment};
-use crate::uring::{Core, sleep, timeout};
-
-/// Pause before the voters are asked again.
-const RETRY: Nanos = Nanos::from_millis(100);
+use crate::uring::timeout;
 
 /// Seal that is under way. Its writer stays for as long as the value lives.
 pub(crate) struct Sealing {
@@ -39,8 +34,8 @@ struct Seal {
     /// History of the file that is sealed, and its text for the label.
     history: History,
     label: String,
-    /// Epoch of the writer, if the file is listed.
-    epoch: Option<u64>,
+    /// Epoch of the writer.
+    epoch: u64,
 }
 
 /// Writer that stays for a seal, also after its engine has dropped it.
@@ -58,15 +53,15 @@ impl Sealing {
         Change::Register(self.new.clone())
     }
 
-    /// Returns the epoch of the writer, if the file is listed.
+    /// Returns the epoch of the writer, unless the file is registered already.
     pub(crate) fn epoch(&self) -> Option<u64> {
-        self.seal.as_ref()?.epoch
+        self.seal.as_ref().map(|seal| seal.epoch)
     }
 
     /// Checks that the seal may still be proposed, after its file is hashed.
-    pub(crate) async fn confirm(&self, within: Nanos) -> Result<(), ChangeError> {
+    pub(crate) fn confirm(&self) -> Result<(), ChangeError> {
         let Some(seal) = &self.seal else { return Ok(()) };
-        let confirmed = self.tails.confirm_seal(seal, within).await;
+        let confirmed = self.tails.confirm_seal(seal);
         confirmed.map_err(|error| self.tails.seal_error(&self.new.path, &self.handle, error))
     }
 
@@ -74,7 +69,7 @@ impl Sealing {
     pub(crate) async fn is_outdated(&self, until: Nanos) -> bool {
         let Some(seal) = &self.seal else { return false };
         self.tails.be_current(until).await.is_ok()
-            && self.tails.entry_at(&self.new.path).map(|file| file.epoch) != seal.epoch
+            && self.tails.entry_at(&self.new.path).map(|file| file.epoch) != Some(seal.epoch)
     }
 }
 
@@ -139,8 +134,7 @@ impl Tails {
                 history.len() >= expected && writing.progress.borrow().is_durable(history, expected, None);
             match writing.ended.borrow().clone() {
                 Some(why) => Some(Err(why)),
-                None => (has_all && (!self.lists_tails() || self.has_last_opening(&tail, &writing)))
-                    .then_some(Ok(())),
+                None => (has_all && self.has_last_opening(&tail, &writing)).then_some(Ok(())),
             }
         };
         let received = || {
@@ -154,46 +148,28 @@ impl Tails {
                 Err(_) => {
                     let found =
                         writing.progress.borrow().durable(&tail.state.borrow().copy.history, expected);
-                    return Err(no_quorum(found, self.voters_of(&writing).len() / 2 + 1));
+                    return Err(no_quorum(found, writing.voters().len() / 2 + 1));
                 }
             }
         }
         let history = tail.state.borrow().copy.history.clone();
-        let claim = writing.claim.get();
         if history.len() != expected {
             return Err(TailError::Short { expected, found: history.len() });
         }
         let label = history.to_label();
-        let epoch = claim.id.map(|_| claim.ballot.epoch);
+        let epoch = writing.claim.get().ballot.epoch;
         Ok(Seal { tail, writing: held, history, label, epoch })
     }
 
-    async fn confirm_seal(&self, seal: &Seal, within: Nanos) -> Result<(), TailError> {
-        let until = Core::current().now().plus(within);
-        let writing = &seal.writing.0;
-        while !self.is_decided(seal)? && seal.epoch.is_none() {
-            let confirmed = timeout(within, self.is_latest(&seal.tail, writing)).await;
-            let needed = self.voters_of(writing).len() / 2 + 1;
-            match confirmed.unwrap_or_else(|_| Err(no_quorum(0, needed))) {
-                Ok(()) if writing.outbid.get() <= seal.history.last().0.epoch => {
-                    return self.is_decided(seal).map(drop);
-                }
-                Err(error) if Core::current().now() >= until => return Err(error),
-                Ok(()) | Err(_) => sleep(RETRY).await,
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether the manifest decides the seal by itself, or the reason why the seal may not be proposed. It does
-    /// so if this writer has registered the file already, or has opened it again.
-    fn is_decided(
+    /// Returns the reason why a seal may not be proposed. The manifest decides by itself if this writer has registered
+    /// the file already, or has opened it again.
+    fn confirm_seal(
         &self,
         Seal { tail, writing: Held(writing), history, .. }: &Seal,
-    ) -> Result<bool, TailError> {
+    ) -> Result<(), TailError> {
         let epoch = writing.claim.get().ballot.epoch;
         if self.own_seal(tail.path.as_str(), epoch).is_some() {
-            return Ok(true);
+            return Ok(());
         }
         if let Some(why) = writing.ended.borrow().clone() {
             return Err(why);
@@ -201,9 +177,8 @@ impl Tails {
         let now = tail.state.borrow().copy.history.rank();
         match self.replica.manifest().by_path(tail.path.as_str()) {
             Some(_) => Err(TailError::Registered),
-            None if now.0.epoch != history.last().0.epoch => Ok(true),
-            None if now != history.rank() => Err(TailError::Short { expected: history.len(), found: now.1 }),
-            None => Ok(false),
+            None if now.0.epoch != history.last().0.epoch || now == history.rank() => Ok(()),
+            None => Err(TailError::Short { expected: history.len(), found: now.1 }),
         }
     }
 

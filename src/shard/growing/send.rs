@@ -13,7 +13,7 @@ use super::mend::Backlog;
 use super::receive::{encode_begin, work};
 use super::state::{Tails, disk};
 use super::tail::Tail;
-use super::writing::{Claim, Writing};
+use super::writing::Writing;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::{
     TAIL_BEAT, TAIL_MAJORITY_DELAY, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,
@@ -48,8 +48,6 @@ struct Sending {
     /// Length for which a flush was requested last.
     synced: Cell<u64>,
     heard: Cell<Nanos>,
-    /// Whether the file is listed, so that the replica learns how much a majority has.
-    is_listed: bool,
     /// Number of bytes that a majority has, as the replica was told last.
     told: Cell<Option<u64>>,
     /// Whether every append waits for a flush, as in an owned file.
@@ -70,7 +68,7 @@ impl Tails {
                     self.count_voters(&writing);
                 }
                 let pacer = &self.serving;
-                send_all(&self, &tail, &writing, node, pacer, self.claim_of(&tail, &writing), stream).await;
+                send_all(&self, &tail, &writing, node, pacer, stream).await;
                 writing.progress.borrow_mut().note_lost(node);
             }
             let is_due = || (writing.is_over() || writing.progress.borrow().term() != term).then_some(());
@@ -86,13 +84,12 @@ async fn send_all(
     writing: &Writing,
     node: NodeId,
     pacer: &Pacer,
-    claim: Claim,
     mut stream: Stream,
 ) -> Option<()> {
     let history = tail.history(writing)?;
     let file = tail.state.borrow().file.clone()?;
     let begin = encode_begin(&tail.path, &history);
-    stream.send(claim.step(TailStep::Follow, history.len(), &begin)).await.ok()?;
+    stream.send(writing.claim.get().step(TailStep::Follow, history.len(), &begin)).await.ok()?;
     let first = timeout(TAIL_SILENCE, stream.receive()).await.ok()?.ok()?;
     let (received, durable) = heard(writing, &first.decode().ok()?)?;
     let (term, _) = history.last();
@@ -104,7 +101,6 @@ async fn send_all(
         target: Cell::new(received),
         synced: Cell::new(0),
         heard: Cell::new(Core::current().now()),
-        is_listed: claim.id.is_some(),
         told: Cell::new(None),
         is_awaited: tail.is_owned(),
     };
@@ -128,7 +124,7 @@ impl Sending {
     /// Returns the number of bytes that a majority has in this stream's term.
     fn majority(&self, writing: &Writing) -> Option<u64> {
         let (term, len) = writing.majority.get();
-        (self.is_listed && term == self.term).then_some(len)
+        (term == self.term).then_some(len)
     }
 
     /// Returns the step that tells the replica how much a majority has.

@@ -126,8 +126,8 @@ impl Survey {
         }
     }
 
-    /// Returns whether a member gives an entry to a file from before level 10: the first one with the furthest copy
-    /// does. Only the file's writer knew on how many copies it counted, so every voter has to answer.
+    /// Returns whether a member gives an entry to an unlisted file: the first one with the furthest copy does.
+    /// Only the file's writer knew on how many copies it counted, so every voter has to answer.
     pub(super) fn adopts(
         &self,
         node: NodeId,
@@ -209,15 +209,14 @@ impl Tails {
     /// Returns the growing files of this node whose paths follow `after`, as far as they are durable. Returns `None`
     /// if the list may lack one.
     async fn list_tails(&self, after: &str, count: usize) -> Option<Vec<Listed>> {
-        let may_have_forgotten = self.folder_state.get() == Folder::Lost && self.lists_tails();
-        if !self.unread().is_empty() || may_have_forgotten {
+        if !self.unread().is_empty() || self.folder_state.get() == Folder::Lost {
             return None;
         }
         let mut list = Vec::new();
         let tails = self.all().into_iter().filter(|tail| tail.path.as_str() > after);
         for tail in tails.take(count) {
             // A writer's copy may be busy for long, and its acknowledged bytes are durable.
-            if tail.writes() && tail.id().is_some() {
+            if tail.writes() {
                 list.push(listed(&tail));
                 continue;
             }
@@ -252,9 +251,9 @@ fn listed(tail: &Tail) -> Listed {
     let flag = |flag, is_set: bool| if is_set { flag } else { 0 };
     let has_engine = tail.live_writer().is_some_and(|writing| !writing.claim.get().is_completion);
     let flags = flag(IS_WRITTEN, tail.live_writer().is_some() || tail.is_heard())
-        | flag(WRITES, state.listing.is_some() && tail.writes())
+        | flag(WRITES, tail.writes())
         | flag(IS_UNCONFIRMED, state.listing.is_some() && state.majority() < state.durable)
-        | flag(HAS_ENGINE, state.listing.is_some() && has_engine)
+        | flag(HAS_ENGINE, has_engine)
         | flag(IS_PARTIAL, state.is_partial());
     let path = tail.path.as_str().to_owned();
     Listed { path, reach: state.copy.history.prefix(state.durable).rank(), flags }

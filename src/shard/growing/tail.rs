@@ -105,8 +105,6 @@ pub(super) struct Arriving {
 
 /// Doubt whether the file of a copy still grows.
 pub(super) struct Doubt {
-    /// Index up to which the file is known not to be sealed.
-    pub(super) unsealed_to: LogIndex,
     /// Deleted segment that may have been this file.
     pub(super) deleted: Option<Rc<Entry>>,
     /// Reports an engine's file that stays although most voters lack it.

@@ -2,8 +2,8 @@
 //!
 //! An append counts as durable once some of the voters have it. If these left one after the other, a later writer could
 //! ask only voters that lack it. So the group's leader first makes the future voters the aim, and waits until every
-//! listed file has moved there. Below level 10 it waits until the future voters have enough copies. Only an engine's
-//! writer makes those, so the change may wait until an operator accepts the loss.
+//! listed file has moved there. For an unlisted file it waits until the future voters have enough copies. Only its
+//! adoption makes those, so the change may wait until an operator accepts the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

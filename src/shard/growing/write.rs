@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::state::{Tails, disk};
 use super::tail::Tail;
-use super::writing::{Claim, Placing, Writing};
+use super::writing::{Placing, Writing};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::{TAIL_BEAT, TAIL_MARKS_MAX};
@@ -121,7 +121,7 @@ impl Tails {
             writing.met.borrow_mut().retain(|node, _| members.contains(node));
             self.count_voters(&writing);
             tail.count_majority(&writing);
-            if core.now().since(earlier.0) >= UNAWAITED && tail.id().is_some() {
+            if core.now().since(earlier.0) >= UNAWAITED {
                 // Durable readers wait for these bytes, although the engine does not.
                 let majority = tail.state.borrow().majority();
                 let len = tail.place().offset;
@@ -135,7 +135,7 @@ impl Tails {
         }
         tail.end(&writing, TailError::Stopped);
         if !writing.is_sealed.get() {
-            if !self.replica.is_stopped() && tail.id().is_some() {
+            if !self.replica.is_stopped() {
                 // The streams tell their replicas how much a majority has at the end.
                 sleep(TAIL_BEAT).await;
             }
@@ -155,26 +155,13 @@ impl Tails {
             VoterSet { size: voters.len(), met: met.map(|(node, _)| *node).collect() }
         };
         let placing = writing.placing.borrow();
-        let future = placing.as_ref().and_then(|placing| placing.future.as_ref());
-        let sets = [Some(set(&self.voters_of(writing))), future.map(|future| set(&future.voters))];
+        let sets = [Some(set(&placing.voters)), placing.future.as_ref().map(|future| set(&future.voters))];
         writing.progress.borrow_mut().set_voters(sets.into_iter().flatten().collect());
     }
 
-    /// Returns the voters of the writer's file.
-    pub(super) fn voters_of(&self, writing: &Writing) -> Voters {
-        let listed = writing.placing.borrow().as_ref().map(|placing| placing.voters.clone());
-        listed.unwrap_or_else(|| self.replica.group().voters().into_iter().collect())
-    }
-
-    /// Returns the claim that the writer's streams name.
-    pub(super) fn claim_of(&self, tail: &Tail, writing: &Writing) -> Claim {
-        let claim = writing.claim.get();
-        if claim.id.is_some() { claim } else { Claim { known: self.unsealed_to(tail), ..claim } }
-    }
-
-    /// Lets a writer count anew after its election. `voters` are those of a listed file. The caller has the turn.
-    pub(super) fn begin_term(&self, tail: &Tail, writing: &Writing, voters: Option<Voters>) {
-        writing.placing.replace(voters.map(|voters| Placing { voters, survives_on: None, future: None }));
+    /// Lets a writer count anew after its election. The caller has the turn.
+    pub(super) fn begin_term(&self, tail: &Tail, writing: &Writing, voters: Voters) {
+        writing.placing.replace(Placing { voters, survives_on: None, future: None });
         writing.advanced.set_epoch(writing.claim.get().ballot.epoch);
         writing.progress.borrow_mut().begin(tail.state.borrow().copy.history.last().0);
         self.count_voters(writing);

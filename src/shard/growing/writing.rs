@@ -29,8 +29,7 @@ pub(super) struct Writing {
     /// Place at which the writer has begun.
     pub(super) start: TailPlace,
     pub(super) survives_on: Option<u32>,
-    /// Voters of a listed file. Other files count on the voters of the group.
-    pub(super) placing: RefCell<Option<Placing>>,
+    pub(super) placing: RefCell<Placing>,
     /// Whether the writer has ended by its own seal. Its streams then still send the last bytes.
     pub(super) is_sealed: Cell<bool>,
     pub(super) advanced: Arc<Advanced>,
@@ -57,13 +56,14 @@ pub(super) struct Claim {
     pub(super) ballot: Ballot,
     /// Index up to which a replica has to apply the log first.
     pub(super) known: LogIndex,
-    /// Id of the file, if it is listed.
-    pub(super) id: Option<LogIndex>,
+    /// Id of the file. It is 0 if a writer of an earlier version claims a file without an entry.
+    pub(super) id: LogIndex,
     /// Whether the writer only completes the copies, without an engine.
     pub(super) is_completion: bool,
 }
 
-/// Voters on which a writer of a listed file counts.
+/// Voters on which a writer counts.
+#[derive(Default)]
 pub(super) struct Placing {
     pub(super) voters: Voters,
     /// Value of `survives_on` that the entry has, and that later elections obey.
@@ -145,9 +145,12 @@ impl Writing {
 
     /// Returns whether later elections obey the writer's `survives_on`. Until then, only a majority is safe.
     pub(super) fn is_obeyed(&self) -> bool {
-        let placing = self.placing.borrow();
-        self.survives_on.is_none()
-            || placing.as_ref().is_none_or(|placing| placing.survives_on == self.survives_on)
+        self.survives_on.is_none() || self.placing.borrow().survives_on == self.survives_on
+    }
+
+    /// Returns the voters of the file.
+    pub(super) fn voters(&self) -> Voters {
+        self.placing.borrow().voters.clone()
     }
 
     /// Notes that a replica has promised this epoch.
@@ -166,7 +169,7 @@ impl Writing {
     pub(super) fn truncated_to(&self, len: u64) {
         self.advanced.set(len);
         self.appended.borrow_mut().retain(|(given, _)| *given <= len);
-        if let Some(future) = self.placing.borrow_mut().as_mut().and_then(|placing| placing.future.as_mut()) {
+        if let Some(future) = &mut self.placing.borrow_mut().future {
             future.due = future.due.min(len);
         }
     }
@@ -183,15 +186,14 @@ impl Claim {
     /// Returns the first step of a stream.
     pub(super) fn step<'a>(&self, step: TailStep, end: u64, bytes: &'a [u8]) -> Step<'a> {
         let epoch = self.ballot.epoch;
-        let mark = self.id.unwrap_or_default().0;
+        let mark = self.id.0;
         Step { step, sync: self.is_completion, epoch, at: self.known.0, mark, end, age: 0, bytes }
     }
 
     /// Reads the first step of a node's stream.
     pub(super) fn of(node: NodeId, step: &Step<'_>) -> Self {
         let ballot = Ballot { epoch: step.epoch, node };
-        let id = (step.mark > 0).then_some(LogIndex(step.mark));
-        Self { ballot, known: LogIndex(step.at), id, is_completion: step.sync }
+        Self { ballot, known: LogIndex(step.at), id: LogIndex(step.mark), is_completion: step.sync }
     }
 }
 

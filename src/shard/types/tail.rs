@@ -229,11 +229,11 @@ pub struct TailStatus {
     pub shard: u32,
     /// Path of the file.
     pub path: String,
-    /// Node that has opened the file last: for its engine, or as the leader that completes the copies. `None` below
-    /// level 10.
+    /// Node that has opened the file last: for its engine, or as the leader that completes the copies. `None` until
+    /// the file of an earlier version is adopted.
     #[cfg_attr(feature = "serde", serde(default))]
     pub writer: Option<u64>,
-    /// Nodes on whose copies the appends count. Empty below level 10.
+    /// Nodes on whose copies the appends count. Empty until the file of an earlier version is adopted.
     #[cfg_attr(feature = "serde", serde(default))]
     pub voters: Vec<u64>,
     /// Whether the manifest lists the file and this node has no copy. The sizes are then unknown, and 0.

@@ -11,9 +11,9 @@ use super::redo::REDO_START;
 
 const MAGIC: [u8; 8] = *b"RWYTAIL\0";
 const VERSION: u32 = 1;
-/// Version of a record with the copy's last bytes. It is written from level 8 on.
+/// Version of a record with the copy's last bytes. Only earlier versions have written it.
 const VERSION_WITH_BYTES: u32 = 2;
-/// Version of the record of a file that the manifest lists. It is written from level 10 on.
+/// Version of the record of a file that the manifest lists.
 const VERSION_LISTED: u32 = 3;
 
 /// State of a copy whose file has an entry in the manifest.
@@ -44,7 +44,7 @@ pub struct TailRecord {
     pub path: String,
     /// Last bytes of the copy, which its file may lack. A listed file has them in its redo log, and not in a slot.
     pub last_bytes: Vec<u8>,
-    /// Entry of the file in the manifest. `None` for a file from before level 10.
+    /// Entry of the file in the manifest. `None` until the file of an earlier version is adopted.
     pub listing: Option<Listing>,
 }
 

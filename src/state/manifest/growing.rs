@@ -247,7 +247,7 @@ impl State {
         &self.growing.aim
     }
 
-    /// Returns whether a file was ever opened by a command. The cluster then has level 10.
+    /// Returns whether a file was ever opened by a command.
     #[must_use]
     pub fn lists_growing(&self) -> bool {
         self.growing.last_epoch > 0

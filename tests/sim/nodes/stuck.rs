@@ -249,7 +249,8 @@ fn slow_a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() 
         // The origin gets answers from the leader, and no entries. It cannot call back, and without a vote it makes no
         // other node take the lead.
         let engine = cluster.host(leader).engine().expect("it runs").clone();
-        let demoted = engine.admin().set_member_role(origin, ringway::admin::MemberRole::NonVoter, secs(10));
+        let demoted =
+            engine.admin().set_member_role(origin, ringway::admin::members::MemberRole::NonVoter, secs(10));
         cluster.answer_of(demoted)?.expect("a majority runs");
         cluster.go_on(secs(3))?;
         put(cluster, origin, "opens the session", LARGE)?;

@@ -1,5 +1,4 @@
-//! Fixed scenes with one growing file, for which this file has an engine, readers and checkers. Scenes of files that
-//! the manifest does not list hold their cluster at level 9.
+//! Fixed scenes with one growing file, for which this file has an engine, readers and checkers.
 
 mod copies;
 mod deleted;
@@ -9,6 +8,7 @@ mod kept;
 mod listed;
 mod owned;
 mod reopened;
+mod unlisted;
 mod voters;
 mod writers;
 
@@ -16,8 +16,6 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use ringway::broken::Broken;
-use ringway::cluster::Level;
 use ringway::engine::{
     ChangeOptions, Durability, FollowError, Follower, NewSegment, Reply, Shard, Tail, TailBytes, TailError,
     TailOptions, TailPlace,
@@ -27,15 +25,12 @@ use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::found_by;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::{ROOT, Shape, poll, three};
 use super::returning::empty;
 use super::{millis, secs, seeds};
 
-/// Last level at which the manifest does not list growing files.
-pub(super) const UNLISTED: Level = Level(9);
 /// Size of the largest record in bytes.
 pub(super) const RECORD_BYTES_MAX: usize = 3012;
 const PATH: &str = "wal/1.log";
@@ -55,11 +50,9 @@ pub(super) fn tails_folder() -> String {
     format!("{ROOT}/shard-0000/.ringway/tails")
 }
 
-/// Founds a cluster whose builds have this level, or the newest.
-fn founded(shape: Shape, level: Option<Level>, seed: u64) -> Result<Cluster, Found> {
+fn founded(shape: Shape, seed: u64) -> Result<Cluster, Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..shape });
     cluster.working = false;
-    cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     Ok(cluster)
 }
@@ -135,11 +128,7 @@ impl Tails {
     }
 
     fn of_shape(shape: Shape, seed: u64) -> Result<Self, Found> {
-        Self::at_level(None, shape, seed)
-    }
-
-    fn at_level(level: Option<Level>, shape: Shape, seed: u64) -> Result<Self, Found> {
-        let cluster = founded(shape, level, seed)?;
+        let cluster = founded(shape, seed)?;
         let readers = cluster.nodes().into_iter().map(|node| (node, Reader::default())).collect();
         Ok(Self {
             cluster,
@@ -381,7 +370,7 @@ impl Tails {
 ///
 /// The promise of the emptied node once counted, because its former incarnation was still a voter.
 fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
-    let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
+    let mut tails = Tails::with_nodes(3, seed)?;
     while tails.acknowledged.is_empty() {
         tails.work(millis(100))?;
     }
@@ -408,13 +397,6 @@ fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
     seeds::campaign(Seeds::one_of(1..=12), a_copy_is_lost);
-}
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_the_checker_finds_voters_that_lack_acknowledged_records() {
-    found_by("acknowledged_records", Broken::TailVotersUnasked, 1, a_copy_is_lost);
 }
 
 #[cfg(feature = "all-tests")]

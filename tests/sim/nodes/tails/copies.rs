@@ -1,18 +1,17 @@
 //! Copies of a growing file after a failure at a chosen moment.
 
 use ringway::broken::Broken;
-use ringway::cluster::Level;
 use ringway::engine::Tail;
 use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
-use crate::nodes::broken::found_by;
+use crate::nodes::broken::{found_by, with};
 use crate::nodes::checks::Found;
-use crate::nodes::host::{ROOT, three};
+use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::Loss;
 
-use super::{PATH, Tails, UNLISTED, file, found};
+use super::{PATH, Tails, file, found};
 
 /// Time between two looks at a disk. It is shorter than a flush.
 const GLANCE: Nanos = Nanos(20_000);
@@ -20,12 +19,7 @@ const GLANCE: Nanos = Nanos(20_000);
 impl Tails {
     /// Founds three nodes. Returns the writer and the replicas once a record is acknowledged.
     pub(super) fn written(seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
-        Self::written_at(None, seed)
-    }
-
-    /// Does the same as `written`, with builds of this level.
-    pub(super) fn written_at(level: Option<Level>, seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
-        let mut tails = Self::at_level(level, three(), seed)?;
+        let mut tails = Self::with_nodes(3, seed)?;
         while tails.acknowledged.is_empty() {
             tails.work(millis(100))?;
         }
@@ -162,10 +156,9 @@ fn slow_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_ep
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
-    seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
+    let scene = |seed| {
+        let mut tails = Tails::with_nodes(3, seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));
-        // The level of the cluster rises only with all nodes.
         tails.cluster.go_on(secs(2))?;
         tails.cluster.sim.partition(&[next], &[writer, NodeId(3)]);
         let tail = tails.opened_by(writer)?;
@@ -186,5 +179,7 @@ fn slow_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
         assert_eq!(tails.opened_by(next)?.start().offset, 0);
         assert_eq!(tails.cluster.sim.host(next).disk.file(&file()).map(|log| log.len()), Some(0));
         Ok(())
-    });
+    };
+    // A completion would give the node its copy before it opens the file.
+    seeds::campaign(Seeds::one_of(1..=2), |seed| with(Broken::TailUncompleted, || scene(seed)));
 }

@@ -5,10 +5,9 @@ use ringway::ids::NodeId;
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;
-use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
 
-use super::{PATH, Tails, UNLISTED, file, found};
+use super::{PATH, Tails, file, found};
 
 impl Tails {
     /// Deletes the sealed file, and removes it at its origin as an engine does. The name then begins a new file.
@@ -60,11 +59,7 @@ impl Tails {
 #[ignore = "CI tier"]
 fn slow_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
     seeds::campaign(Seeds::two_of(1..=8), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
-        // Each opening raises the epoch, also beyond the index of the deletion.
-        for _ in 0..seed / 4 * 8 {
-            tails.taken_over_by(first)?;
-        }
+        let (mut tails, [first, second, third]) = Tails::written(seed)?;
         let _goes_on = tails.appender.take();
         match seed.is_multiple_of(2) {
             true => tails.cluster.kill(first, secs(8)),
@@ -77,34 +72,6 @@ fn slow_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
         assert!(!tails.reports(first, "appends_set_aside", PATH));
         assert_eq!(tails.opened_by(first)?.start().offset, 0);
         assert_eq!(tails.cluster.sim.host(first).disk.file(&file()), Some(Vec::new()));
-        Ok(())
-    });
-}
-
-/// A snapshot tells no deletions, so a replica that caught up by one kept its copy.
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
-    seeds::campaign(Seeds::two_of(1..=2), |seed| {
-        let mut tails = Tails::at_level(Some(UNLISTED), Shape { snapshot_entries: 16, ..three() }, seed)?;
-        let (writer, away) = (NodeId(1), NodeId(3));
-        tails.may_open = false;
-        tails.taken_over_by(writer)?;
-        tails.cluster.go_on(secs(1))?;
-        match seed.is_multiple_of(2) {
-            true => tails.cluster.kill(away, secs(12)),
-            false => tails.cluster.sim.partition(&[away], &[writer, NodeId(2)]),
-        }
-        // The first entries are on their way to the node, and arrive when the partition ends.
-        tails.fill_log(writer)?;
-        tails.sealed_and_deleted_by(writer)?;
-        tails.fill_log(writer)?;
-        tails.cluster.sim.heal();
-        tails.cluster.go_on(secs(10))?;
-        tails.has_no_copy()?;
-        assert!(tails.reports(away, "appends_set_aside", PATH));
-        assert_eq!(tails.opened_by(away)?.start().offset, 0);
         Ok(())
     });
 }
@@ -134,8 +101,7 @@ fn an_opening_right_after_a_deletion_begins_an_empty_file() {
 #[ignore = "CI tier"]
 fn slow_a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [writer, one, other]) =
-            Tails::written_at(seed.is_multiple_of(2).then_some(UNLISTED), seed)?;
+        let (mut tails, [writer, one, other]) = Tails::written(seed)?;
         tails.sealed_and_deleted_by(writer)?;
         let log = tails.taken_over_by(writer)?;
         let tail = tails.appender.take().expect("it appends").tail;

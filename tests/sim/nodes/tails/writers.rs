@@ -9,7 +9,7 @@ use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule};
 
-use super::{PATH, Tails, UNLISTED, file};
+use super::{PATH, Tails, file};
 
 impl Tails {
     /// Lets a node take the file over, and append until more records are acknowledged. Returns its file.
@@ -67,7 +67,7 @@ fn an_append_after_a_cut_is_acknowledged_only_when_the_replicas_have_it() {
 #[ignore = "CI tier"]
 fn slow_the_seal_of_a_superseded_writer_fails() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
+        let (mut tails, [first, second, third]) = Tails::written(seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
         assert_eq!(tails.cluster.answer_of(old.wait_durable(3, secs(2)))?, Ok(3));
         if seed.is_multiple_of(2) {
@@ -87,49 +87,6 @@ fn slow_the_seal_of_a_superseded_writer_fails() {
         );
         tails.may_open = true;
         tails.end(seed)
-    });
-}
-
-/// A registration that is on its way cannot be called back. The replicas dropped what a later writer had appended
-/// meanwhile, and said nothing.
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_appends_that_a_registered_file_lacks_are_kept_and_reported() {
-    seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
-        let old = tails.appender.take().expect("somebody appends").tail;
-        assert_eq!(tails.cluster.answer_of(old.wait_durable(3, secs(2)))?, Ok(3));
-        // The first proposal of a node waits for the record of its session.
-        tails.cluster.sim.fault(first, Rule::new(Fault::Slow(secs(3))).on_durable_steps().path("session"));
-        let (new, options) = (NewSegment::at(PATH), ChangeOptions::default().within(secs(20)));
-        let mut sealing = match seed.is_multiple_of(2) {
-            true => old.seal(new, options),
-            false => tails.shard(first).register(new, options),
-        };
-        for _ in 0..2 {
-            tails.cluster.go_on(millis(200))?;
-            assert!(crate::nodes::host::poll(&mut sealing).is_none());
-        }
-        let longer = tails.taken_over_by(second)?;
-        tails.cluster.answer_of(sealing)?.expect("nothing fences a proposal without the writer lease");
-        tails.appender = None;
-        tails.cluster.go_on(secs(2))?;
-        tails.cluster.power_cut(third, millis(100));
-        tails.cluster.go_on(secs(3))?;
-        let sealed = tails.cluster.sim.host(first).disk.file(&file()).expect("the sealed file");
-        for node in [second, third] {
-            assert!(tails.has_in(node, "/quarantine/", &longer), "{node} has dropped the appends");
-            assert!(tails.reports(node, "appends_set_aside", PATH), "{node} is silent");
-            assert!(tails.cluster.sim.host(node).disk.file(&file()).as_ref() == Some(&sealed));
-        }
-        let paths = tails.cluster.sim.host(third).disk.paths(&format!("{ROOT}/shard-0000"));
-        for path in paths.iter().filter(|path| path.contains("/quarantine/appends-")) {
-            tails.cluster.sim.host(third).disk.remove(path);
-        }
-        tails.cluster.go_on(secs(6))?;
-        assert!(!tails.reports(third, "appends_set_aside", PATH));
-        Ok(())
     });
 }
 
@@ -198,29 +155,5 @@ fn slow_an_opening_succeeds_although_the_voters_change_meanwhile() {
         tails.opened(next, tail)?;
         assert!(!tails.has_in(next, "/quarantine/", b""));
         Ok(())
-    });
-}
-
-/// A writer lost the folder of its growing files, and drew its own epoch again. The process ended with "terms grow".
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_a_writer_that_has_lost_its_record_opens_in_a_later_epoch() {
-    seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut tails, [first, ..]) = Tails::written_at(Some(UNLISTED), seed)?;
-        // The log must not move, so the writer is a follower.
-        let leader = tails.cluster.leader_of(ShardId(0).group());
-        let writer = tails.cluster.nodes().into_iter().find(|node| *node != first && Some(*node) != leader);
-        let writer = writer.expect("three nodes");
-        tails.taken_over_by(writer)?;
-        tails.appender = None;
-        tails.cluster.kill(writer, millis(100));
-        let paths = tails.cluster.sim.host(writer).disk.paths(&format!("{ROOT}/shard-0000"));
-        for path in paths.iter().filter(|path| path.ends_with(".record") || path.ends_with(PATH)) {
-            tails.cluster.sim.host(writer).disk.remove(path);
-        }
-        tails.cluster.go_on(secs(2))?;
-        let tail = tails.opened_by(writer)?;
-        tails.opened(writer, tail)
     });
 }
