@@ -7,6 +7,7 @@
 //! | part | job |
 //! |---|---|
 //! | `types` | no part: the options, results and errors of the calls |
+//! | `migrate` | no part: the gate, which holds a replica back while a peer may lack one of its formats |
 //! | `replica` | has the group, the store and the tasks, and brings batches into the log |
 //! | `growing` | replicates files while an engine appends to them |
 //! | `replication` | compares the manifest with the files, fetches what is missing, and removes what is deleted |
@@ -17,7 +18,7 @@
 //! | `streams` | brings the contents of puts into drafts on all holders |
 //! | `commits` | digests the files of a batch, proposes it, and waits for its durability |
 //! | `copies` | asks the holders what they have before a node gives its copy up |
-//! | `hidden` | brings large puts to a majority while the cluster is below level 16 |
+//! | `hidden` | brings the results of compactions to a majority |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
 //! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
 //! | `buckets` | counts the objects of each bucket, and tells the trash which removals are theirs |
@@ -36,6 +37,7 @@ mod health;
 mod hidden;
 mod join;
 mod lifecycle;
+mod migrate;
 mod objects;
 mod options;
 mod parts;

@@ -90,11 +90,11 @@ impl Commits {
         }
         let reason = || "checkpoint".to_owned();
         asked.extend(deleted.into_iter().map(|path| Change::Delete { path, reason: reason() }));
-        let mut pending = Pending::begin(self, Prepared::default()).await?;
+        let mut pending = Pending::begin(self, Prepared::default()).await;
         let add_all = async {
             for (at, change) in asked.iter().enumerate() {
                 pending
-                    .add(change, names.get(at).map_or(FileSource::File, |name| FileSource::Captured(name)))
+                    .add(change, names.get(at).map_or(FileSource::File, |name| FileSource::Private(name)))
                     .await?;
             }
             Ok(())

@@ -73,10 +73,6 @@ impl Tails {
             if self.replica.is_stopped() {
                 return Err(FollowError::Stopped);
             }
-            let is_unlisted = tail.as_ref().is_some_and(|tail| tail.id().is_none()) && !self.lists_tails();
-            if request.is_durable && is_unlisted {
-                return Err(FollowError::LevelTooLow);
-            }
             let mut found = found.unwrap_or_else(|| TailBytes { place, ..TailBytes::default() });
             if let Some(tail) = &tail {
                 let (bytes, since) = tail.state.borrow().lag(found.place.offset, Core::current().now());
@@ -132,7 +128,7 @@ impl Tails {
         };
         let at = place.offset;
         // The reader comes from a later file of this name, of which this node has not heard yet.
-        if self.lists_tails() && place.epoch > history.last().0.epoch.max(entry.id.index.0) {
+        if place.epoch > history.last().0.epoch.max(entry.id.index.0) {
             return Ok(None);
         }
         let is_offset = request.is_durable && place.epoch == 0 && at <= entry.bytes;

@@ -16,7 +16,6 @@ use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::caller::LATER_ATTEMPT;
 use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::shard::types::content::{Damage, PutContent};
-use crate::state::cluster::Level;
 use crate::state::manifest::{self, Outcome, Reason, Refusal};
 use crate::uring::Core;
 
@@ -51,12 +50,8 @@ impl Objects {
         self.check_private(batch)?;
         let bytes = batch.contents.iter().map(PutContent::memory_bytes).sum();
         let _claim = Claim::new(self, bytes).ok_or(ChangeError::TooMany)?;
-        let mut hidden_paths = HiddenPaths::new(&self.hidden);
         let lost_before = self.proposals.rights_lost();
         // The rare steps are boxed, to keep the future of a small put small.
-        if batch.has_files() && self.replica.level() < Level::OBJECTS {
-            Box::pin(self.wait_for_level(timeout)).await?;
-        }
         if batch.compacts {
             let registered = batch.steps.iter().filter(|step| matches!(step, Step::Register(_)));
             let paths = registered.map(Step::path).collect();
@@ -82,22 +77,13 @@ impl Objects {
                 Box::pin(self.apply_committed(timeout)).await?;
                 self.check_conditions(batch)?;
             }
-            if self.proposals.has_streams() {
-                streams = Box::pin(self.stream_large(batch, &mut uploaded, timeout)).await?;
-            } else {
-                let is_large = |at: usize| uploaded[at].is_none();
-                let entries =
-                    Box::pin(self.hidden.register(batch, is_large, &mut hidden_paths, timeout)).await?;
-                for (place, entry) in uploaded.iter_mut().filter(|one| one.is_none()).zip(entries) {
-                    *place = Some(Uploaded::Hidden(entry));
-                }
-            }
+            streams = Box::pin(self.stream_large(batch, &mut uploaded, timeout)).await?;
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
         if let Some((cell, first)) = batch.root.as_ref().zip(uploaded.first()) {
-            cell.get_or_init(|| first.root());
+            cell.get_or_init(|| first.content().root);
         }
-        if batch.known_roots.iter().any(|(at, root)| uploaded[*at].root() != *root) {
+        if batch.known_roots.iter().any(|(at, root)| uploaded[*at].content().root != *root) {
             return Err(Damage::default().report(&self.replica.store.private_files.checkpoints_folder()));
         }
         self.propose_steps(batch, &uploaded, &streams, lost_before, timeout).await
@@ -156,11 +142,7 @@ impl Objects {
         plan.date(&batch.times, now, &self.replica.manifest());
         let prepared = Prepared {
             conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),
-            rules: if batch.has_files() || self.proposals.has_streams() {
-                Rules::Objects
-            } else {
-                Rules::Files
-            },
+            rules: Rules::Objects,
             compacts: batch.compacts,
             recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
             mark: batch.mark,
@@ -170,7 +152,7 @@ impl Objects {
             callers: Vec::from_iter(batch.caller.clone()),
             ..Prepared::default()
         };
-        let mut pending = Pending::begin(&self.commits, prepared).await?;
+        let mut pending = Pending::begin(&self.commits, prepared).await;
         // From here on, a batch that is dropped leaves its drafts to a sweep.
         streams.note_proposed().await?;
         let added = plan.prepare(&mut pending).await;
@@ -264,16 +246,6 @@ impl Objects {
                 format!("{path:?} cannot exist beside {other:?}: a name is either a file or a folder")
             }
             None => format!("{path}: {reason}"),
-        }
-    }
-
-    /// Waits for level 13. A node that has just started may know an earlier level until it has a leader.
-    async fn wait_for_level(&self, timeout: Nanos) -> Result<(), ChangeError> {
-        self.apply_committed(timeout).await?;
-        if self.replica.reaches_level(Level::OBJECTS).await {
-            Ok(())
-        } else {
-            Err(ChangeError::NeedsLevel { level: Level::OBJECTS.0 })
         }
     }
 

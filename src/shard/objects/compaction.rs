@@ -11,12 +11,14 @@ use super::state::Objects;
 use crate::base::ids::Nanos;
 use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::shard::commits::Patience;
-use crate::shard::hidden::{HiddenPaths, UPLOADS_MAX};
+use crate::shard::hidden::HiddenPaths;
 use crate::shard::replica::{FullDisks, Recognition, disk_failure};
 use crate::shard::types::change::{BatchRequest, Change, ChangeError, Committed, Durability};
-use crate::state::cluster::Level;
 use crate::store::segment::RelativePath;
 use crate::uring::Core;
+
+/// Results of one compaction that are registered at a time.
+const UPLOADS_MAX: usize = 16;
 
 /// Files that a compaction registers.
 pub(super) struct Results<'a> {
@@ -61,7 +63,7 @@ impl Objects {
         let Results { mut paths, changes, durability } = results;
         let needs_others = self.replica.group().voter_sets().iter().any(|voters| voters.len() > 1);
         let wants_others = !matches!(durability, Durability::Committed | Durability::Landed(..=1));
-        if !needs_others || !wants_others || self.replica.level() < Level::OBJECTS {
+        if !needs_others || !wants_others {
             return Ok(());
         }
         // A repetition finds its results listed.
@@ -79,9 +81,7 @@ impl Objects {
                 .await
                 .map_err(disk_failure)?
             {
-                Some(name) => {
-                    self.hidden.upload_private(name, None, path, hidden, true, timeout).await.map(Some)
-                }
+                Some(name) => self.hidden.register(name, path, hidden, timeout).await.map(Some),
                 None => Ok(None),
             }
         };

@@ -61,7 +61,7 @@ impl TailOptions {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TailError {
-    /// The cluster's level is too low: some member may run an older build.
+    /// This version does not return this error.
     #[error("the cluster's level is too low for growing files; upgrade all members, then raise the level")]
     LevelTooLow,
     /// Another node holds the writer lease, or none does.
@@ -175,7 +175,7 @@ pub enum FollowError {
         /// Place up to which the reader's bytes are still part of the tail.
         from: TailPlace,
     },
-    /// A durable reader needs level 10 of the cluster.
+    /// This version does not return this error.
     #[error("the cluster's level is too low for durable readers; upgrade all members, then raise the level")]
     LevelTooLow,
     /// The file cannot be read.
@@ -229,11 +229,11 @@ pub struct TailStatus {
     pub shard: u32,
     /// Path of the file.
     pub path: String,
-    /// Node that has opened the file last: for its engine, or as the leader that completes the copies. `None` below
-    /// level 10.
+    /// Node that has opened the file last: for its engine, or as the leader that completes the copies. `None` until
+    /// the file of an earlier version is adopted.
     #[cfg_attr(feature = "serde", serde(default))]
     pub writer: Option<u64>,
-    /// Nodes on whose copies the appends count. Empty below level 10.
+    /// Nodes on whose copies the appends count. Empty until the file of an earlier version is adopted.
     #[cfg_attr(feature = "serde", serde(default))]
     pub voters: Vec<u64>,
     /// Whether the manifest lists the file and this node has no copy. The sizes are then unknown, and 0.

@@ -14,8 +14,7 @@ use super::state::Proposals;
 use crate::base::ids::{Digest, LogIndex, Nanos};
 use crate::base::limits::RECEIPTS_MAX;
 use crate::shard::types::change::ChangeError;
-use crate::state::cluster::Level;
-use crate::state::manifest::{self, BatchName, Label, Operation, Outcome, Tier, is_hidden};
+use crate::state::manifest::{self, BatchName, Label, Operation, Outcome, Tier};
 use crate::store::records::Change;
 
 /// Function that returns whether a caller has stopped waiting without its answer.
@@ -64,14 +63,12 @@ impl Proposals {
         if let (Recognition::Token(token), Some(mark)) = (recognition, batch.mark) {
             return Some(BatchName::of_attempt(token, mark));
         }
-        // After a start, the manifest may show the level before the cluster group does.
-        let has_level = || self.replica.level() >= Level::RECEIPTS || self.replica.manifest().has_receipts();
         match recognition {
             Recognition::Token(token) if *rules == Rules::Objects => {
                 Some(BatchName::of_token(token, &as_asked(operations, copies)))
             }
             Recognition::Token(token) => Some(BatchName::of_token(token, operations)),
-            Recognition::Files(_) if !identities.is_empty() && has_level() => {
+            Recognition::Files(_) if !identities.is_empty() => {
                 let conditions: Vec<manifest::Condition> =
                     conditions.iter().cloned().map(Into::into).collect();
                 Some(BatchName::of_files(self.replica.node, &conditions, operations, identities))
@@ -93,7 +90,7 @@ impl Proposals {
         if !self.replica.has_applied(due, until).await {
             return Err(ChangeError::OutcomeUnknown);
         }
-        let paths = changes.iter().filter(|change| !is_hidden(change.path())).map(|change| match change {
+        let paths = changes.iter().map(|change| match change {
             Change::Register(new) | Change::Update(new) => (new.path.as_str(), true),
             Change::Delete { path, .. } => (path.as_str(), false),
         });
@@ -103,8 +100,7 @@ impl Proposals {
     }
 }
 
-/// Returns the operations without the parts in which a repetition differs: hidden paths, and what a copy finds at its
-/// source.
+/// Returns the operations without the parts in which a repetition differs: what a copy finds at its source.
 fn as_asked(operations: &[Operation], copies: &[(usize, String)]) -> Vec<Operation> {
     let mut asked = operations.to_vec();
     for (at, source) in copies {
@@ -113,6 +109,5 @@ fn as_asked(operations: &[Operation], copies: &[(usize, String)]) -> Vec<Operati
             new.labels = vec![Label { name: String::new(), value: source.clone() }];
         }
     }
-    asked.retain(|operation| !matches!(operation, Operation::Delete { path, .. } if is_hidden(path)));
     asked
 }
