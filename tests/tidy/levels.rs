@@ -26,7 +26,10 @@ const PLACES: [&str; 12] = [
 /// Returns the uses of the type of a level, and the comparisons of a level's number.
 pub fn asked_for(source: &Source) -> Vec<String> {
     let path = &source.path;
-    if !path.starts_with("src/") || path.contains("/migrate/") || PLACES.iter().any(|one| path.starts_with(one)) {
+    if !path.starts_with("src/")
+        || path.contains("/migrate/")
+        || PLACES.iter().any(|one| path.starts_with(one))
+    {
         return Vec::new();
     }
     let code = &source.code;
@@ -43,7 +46,10 @@ pub fn asked_for(source: &Source) -> Vec<String> {
 #[test]
 fn a_question_for_a_level_is_found_outside_of_its_places() {
     let found = |path: &str, line: &str| asked_for(&Source::new(path, line)).len();
-    assert_eq!(found("src/shard/a.rs", "let old = Level(9); if now.level >= 17 || one.level() < NEEDED {}"), 3);
+    assert_eq!(
+        found("src/shard/a.rs", "let old = Level(9); if now.level >= 17 || one.level() < NEEDED {}"),
+        3
+    );
     assert_eq!(found("src/shard/a.rs", "let is_low = one.level < one.supported; tracing::Level::INFO"), 0);
     assert_eq!(found("src/shard/migrate/a.rs", "let old = Level(9);"), 0);
 }

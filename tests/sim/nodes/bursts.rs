@@ -156,7 +156,7 @@ fn slow_files_that_their_engine_has_not_flushed_are_durable_with_their_answers()
 fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_full_replica() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let options = SimOptions { spare_descriptors: 2048, ..SimOptions::default() };
-        let cluster = &mut Cluster::new(seed, options, Shape { has_placement: true, ..three() });
+        let cluster = &mut Cluster::new(seed, options, three());
         // The usual bounds count the default number of spare descriptors. A shard takes up to 768.
         let bounds = std::mem::take(&mut cluster.checks.borrow_mut().bounds);
         cluster.checks.borrow_mut().bounds = bounds

@@ -236,14 +236,8 @@ pub struct Watcher {
     pub sabotage: Sabotage,
     /// Size of a log file, and the most entries that a leader sends at once.
     pub log: (u64, usize),
-    /// Whether the process is a build of level 1.
+    /// Whether the process acts as the last release.
     pub is_old: bool,
-    /// Level of the process's build, if it is between the first and the newest.
-    pub held_at: Option<Level>,
-    /// Whether the process takes part at the level of duties and leases.
-    pub has_duties: bool,
-    /// Whether the process takes part at the level of placement.
-    pub has_placement: bool,
     /// Shard whose readers use the names of an engine, and no views.
     pub cut_shard: Option<ShardId>,
 }
@@ -325,16 +319,7 @@ impl Watch for Watcher {
     }
 
     fn supported_level(&self) -> Level {
-        self.held_at.unwrap_or(match self.is_old {
-            true => Level::FIRST,
-            false if self.has_placement || self.has_duties => Level::READ,
-            false => Level::BUILD,
-        })
-    }
-
-    /// Conditions and the record of the readable version need a raised level.
-    fn raises_new_level(&self) -> bool {
-        self.has_duties || self.has_placement || self.checks.borrow().reads_versions
+        if self.is_old { Level::PREVIOUS } else { Level::BUILD }
     }
 
     fn sabotage(&self) -> Sabotage {

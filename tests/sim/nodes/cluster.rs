@@ -30,6 +30,8 @@ const SLICE: Nanos = Nanos::from_millis(2);
 enum Founding {
     Not,
     Asked(Reply<(), BootstrapError>),
+    /// The cluster exists, and is getting its level. `Builder::start` waits for that too.
+    Defined,
     Done,
 }
 
@@ -217,6 +219,11 @@ impl Cluster {
         let first = NodeId(1);
         match &mut self.founding {
             Founding::Done => {}
+            Founding::Defined => {
+                if self.state().is_some_and(|state| state.borrow().is_lifted()) {
+                    self.founding = Founding::Done;
+                }
+            }
             Founding::Not => {
                 if let Some(engine) = self.host(first).engine() {
                     self.founding = Founding::Asked(engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT));
@@ -229,7 +236,7 @@ impl Cluster {
                 }
                 self.founding = match answer {
                     None => return,
-                    Some(Ok(()) | Err(BootstrapError::AlreadyFounded)) => Founding::Done,
+                    Some(Ok(()) | Err(BootstrapError::AlreadyFounded)) => Founding::Defined,
                     Some(_) => Founding::Not,
                 };
             }

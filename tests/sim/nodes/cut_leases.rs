@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ringway::admin::duties::{DutyError, LeaseKind, LeaseMode, LeaseRule, PlanChange};
 use ringway::admin::members::PlacementChange;
 use ringway::cluster::{
-    ClusterState, Command, CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level, Way,
+    ClusterState, Command, CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, Way,
 };
 use ringway::internal::OfferedDirectory::{self, Empty, HasFiles, Replica, Unknown};
 use ringway::internal::cuts::CutControl;
@@ -42,14 +42,14 @@ struct Scene {
 impl Scene {
     fn found(seed: u64, nodes: u64, sections: &[u64]) -> Result<Self, Found> {
         let (cores, snapshot_entries) = if seed.is_multiple_of(2) { (2, 16) } else { (1, 1000) };
-        let shape = Shape { nodes, shards: 1, cores, snapshot_entries, has_placement: true, ..three() };
+        let shape = Shape { nodes, shards: 1, cores, snapshot_entries, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         sections.iter().for_each(|node| cluster.host_mut(NodeId(*node)).sections = vec![SHARD]);
         let mut scene =
             Self { cluster, offers: BTreeMap::new(), guards: BTreeMap::new(), is_stubborn: false };
         scene.until("the sections are known", secs(30), |scene| {
-            scene.state().level() >= Level::CUTS && scene.state().sections(SHARD).len() == sections.len()
+            scene.state().sections(SHARD).len() == sections.len()
         })?;
         Ok(scene)
     }

@@ -24,16 +24,16 @@ use super::{millis, secs, seeds};
 const SHARD: ShardId = ShardId(0);
 
 pub(super) fn founded(seed: u64) -> Result<Cluster, Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     for node in cluster.nodes() {
         let is_high = cluster.until(secs(20), |cluster| {
             let probes = cluster.host(node).probes.borrow();
             let group = probes.iter().find_map(|probe| probe.cluster());
-            group.is_some_and(|group| group.machine().borrow().level().0 >= 5)
+            group.is_some_and(|group| group.machine().borrow().is_lifted())
         })?;
-        assert!(is_high, "the cluster has the level of duties");
+        assert!(is_high, "the cluster has its level");
     }
     cluster.go_on(secs(2))?;
     Ok(cluster)

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 
 use ringway::admin::members::PlacementChange;
-use ringway::cluster::{Level, PlacementRules};
+use ringway::cluster::PlacementRules;
 use ringway::status::GroupId;
 use ringway::{LogIndex, NodeId};
 use support::seeds::Seeds;
@@ -18,15 +18,13 @@ use super::cluster::Cluster;
 use super::host::{Shape, three};
 use super::{millis, secs, seeds};
 
-/// Founds three nodes with these numbers of copies in their configurations. Returns as soon as one has level 6.
+/// Founds three nodes with these numbers of copies in their configurations. Returns as soon as one knows the level.
 fn found(seed: u64, configured: [u32; 3]) -> Result<Cluster, Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_placement: true, ..three() });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.hosts.iter_mut().zip(configured).for_each(|(host, copies)| host.copies = copies);
-    let is_high = |cluster: &mut Cluster| {
-        cluster.state().is_some_and(|state| state.borrow().level() >= Level::PLACEMENT)
-    };
-    assert!(cluster.until(secs(20), is_high)?, "the cluster has the level of placement");
+    let is_high = |cluster: &mut Cluster| cluster.state().is_some_and(|state| state.borrow().is_lifted());
+    assert!(cluster.until(secs(20), is_high)?, "the cluster has its level");
     Ok(cluster)
 }
 

@@ -462,13 +462,8 @@ fn set_limit(cluster: &mut Cluster, value: u64, done: &Rc<Cell<bool>>, asked: &R
 
 pub type Struck = RefCell<BTreeMap<&'static str, u64>>;
 
-/// Runs a seed at level 1, where the seeds of the injected faults are recorded.
 pub fn run(seed: u64, struck: &Struck) -> Result<(), Found> {
-    run_with(seed, shape(seed), struck)
-}
-
-fn run_with(seed: u64, shape: Shape, struck: &Struck) -> Result<(), Found> {
-    let mut history = History::begin(seed, shape)?;
+    let mut history = History::begin(seed, shape(seed))?;
     let ended = history.play();
     for (name, count) in &history.cluster.ledger.struck {
         *struck.borrow_mut().entry(name).or_default() += count;
@@ -481,9 +476,7 @@ fn run_with(seed: u64, shape: Shape, struck: &Struck) -> Result<(), Found> {
 
 fn campaign(part: u64) {
     let struck = RefCell::default();
-    seeds::campaign(Seeds::one_of(1..=SEEDS).part(part, PARTS), |seed| {
-        run_with(seed, Shape { has_duties: true, ..shape(seed) }, &struck)
-    });
+    seeds::campaign(Seeds::one_of(1..=SEEDS).part(part, PARTS), |seed| run(seed, &struck));
     let struck = struck.borrow();
     let told: Vec<String> = struck.iter().map(|(name, count)| format!("{name} {count}")).collect();
     eprintln!("of these: {}", told.join(", "));

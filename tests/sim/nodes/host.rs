@@ -8,7 +8,6 @@ use std::task::{Context, Poll, Waker};
 
 use ringway::admin::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
 use ringway::admin::trash::TrashRules;
-use ringway::cluster::Level;
 use ringway::internal::{CoreProbe, Opened, Opening};
 use ringway::limits::{APPEND_ENTRIES_MAX, LOG_FILE_BYTES};
 use ringway::raft::GroupRole;
@@ -46,12 +45,8 @@ pub struct Shape {
     pub log_file_bytes: u64,
     /// Most entries that a leader sends at once.
     pub append_entries: usize,
-    /// Whether the nodes begin with a build of level 1.
+    /// Whether the nodes begin as the last release.
     pub is_old: bool,
-    /// Whether the nodes take part at the level of duties and leases.
-    pub has_duties: bool,
-    /// Whether the nodes take part at the level of placement.
-    pub has_placement: bool,
     /// Whether the data root is on another file system than the segments.
     pub has_other_disk: bool,
     pub has_trash: bool,
@@ -90,8 +85,6 @@ pub fn three() -> Shape {
         log_file_bytes: LOG_FILE_BYTES,
         append_entries: APPEND_ENTRIES_MAX,
         is_old: false,
-        has_duties: false,
-        has_placement: false,
         has_other_disk: false,
         has_trash: false,
         has_cuts: false,
@@ -116,10 +109,8 @@ pub struct Host {
     /// Reason for which the last start was refused.
     pub refused: Option<String>,
     pub life: u32,
-    /// Whether the next process is a build of level 1.
+    /// Whether the next process acts as the last release.
     pub is_old: bool,
-    /// Level of the next process's build, if it is between the first and the newest.
-    pub held_at: Option<Level>,
     /// Shards for which the next process has a section.
     pub sections: Vec<ShardId>,
     /// Number of copies in the configuration of the next process. 0 means none.
@@ -172,7 +163,6 @@ impl Host {
             refused: None,
             life: 0,
             is_old: false,
-            held_at: None,
             sections: Vec::new(),
             copies: 0,
             ports: BTreeMap::new(),
@@ -248,9 +238,6 @@ impl Host {
             sabotage: shape.sabotage,
             log: (shape.log_file_bytes, shape.append_entries),
             is_old: self.is_old,
-            held_at: self.held_at,
-            has_duties: shape.has_duties,
-            has_placement: shape.has_placement,
             cut_shard: shape.cut_shard(),
         };
         let config = config(sim, shape, self.node, &self.ports);

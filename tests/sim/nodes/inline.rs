@@ -195,7 +195,7 @@ fn slow_registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() 
 fn slow_overlapping_rounds_of_a_replica_outlast_a_failing_disk_and_a_power_cut() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let options = SimOptions { spare_descriptors: 2048, ..SimOptions::default() };
-        let cluster = &mut Cluster::new(seed, options, Shape { has_placement: true, ..three() });
+        let cluster = &mut Cluster::new(seed, options, three());
         let (origin, replica) = (NodeId(1), NodeId(3));
         cluster.working = false;
         cluster.go_on(secs(10))?;

@@ -7,7 +7,6 @@ use ringway::admin::config::Rates;
 use ringway::admin::duties::PlanChange;
 use ringway::admin::members::{MemberError, MemberRole, PlacementChange, RemovalOptions};
 use ringway::broken::Broken;
-use ringway::cluster::Level;
 use ringway::status::{CopyReport, ProblemKind};
 use ringway::uring::Errno;
 use ringway::{Change, ChangeError, ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, ShardId};
@@ -41,17 +40,10 @@ struct Scene {
 }
 
 impl Scene {
-    /// Founds a cluster, at the highest level or at level 1.
-    fn found(seed: u64, nodes: u64, is_high: bool) -> Result<Self, Found> {
-        Self::found_up_to(None, seed, nodes, is_high)
-    }
-
-    /// Founds a cluster whose builds have this level, or the newest.
-    fn found_up_to(level: Option<Level>, seed: u64, nodes: u64, is_high: bool) -> Result<Self, Found> {
-        let shape = Shape { nodes, has_placement: is_high, cores: 1 + (seed % 2) as u16, ..three() };
+    fn found(seed: u64, nodes: u64) -> Result<Self, Found> {
+        let shape = Shape { nodes, cores: 1 + (seed % 2) as u16, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
-        cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded() && cluster.is_assembled())?);
         cluster.go_on(secs(2))?;
         Ok(Self { cluster, acknowledged: None, keepers: BTreeSet::new() })
@@ -215,31 +207,25 @@ fn paths(files: &[ringway::status::FileAtRisk]) -> Vec<&str> {
 }
 
 /// Node 3 has the only copy and is removed, by itself or by node 1. With an even seed, node 2 fails meanwhile.
-fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
-    let mut scene = Scene::found(seed, 3, is_high)?;
+fn leave(seed: u64) -> Result<(), Found> {
+    let mut scene = Scene::found(seed, 3)?;
     let (leaver, asked) = (NodeId(3), NodeId(if seed % 4 < 2 { 3 } else { 1 }));
     scene.register_only_at(leaver)?;
     match scene.remove(asked, leaver, secs(2))? {
         Err(MemberError::CopiesNeeded { report, answers: true }) => {
-            assert_eq!((paths(&report.at_risk), report.exact), (vec![PATH], is_high));
+            assert_eq!((paths(&report.at_risk), report.exact), (vec![PATH], true));
         }
         other => panic!("{:?}", scene.until(secs(1), |_| false).map(|_| other)?),
     }
-    if is_high {
-        let refused = scene.register(leaver, "late", Durability::Committed)?;
-        assert!(matches!(refused, Err(ChangeError::Elsewhere(_))), "{refused:?}");
-        assert!(refused.is_err_and(|error| error.to_string().contains("drain --undo")));
-        assert!(scene.until(secs(1), |scene| scene.reports_removal(leaver))?);
-        let stays = scene.engine(asked).admin().plan_member(leaver, PlanChange::Drained(false), secs(5));
-        assert_eq!(scene.answer(stays)?, Ok(()));
-        scene.until(millis(500), |_| false)?;
-        assert_eq!(
-            scene.register(leaver, "later", Durability::Committed)?,
-            Ok(()),
-            "the removal is cancelled"
-        );
-        assert!(scene.until(secs(1), |scene| !scene.reports_removal(leaver))?);
-    }
+    let refused = scene.register(leaver, "late", Durability::Committed)?;
+    assert!(matches!(refused, Err(ChangeError::Elsewhere(_))), "{refused:?}");
+    assert!(refused.is_err_and(|error| error.to_string().contains("drain --undo")));
+    assert!(scene.until(secs(1), |scene| scene.reports_removal(leaver))?);
+    let stays = scene.engine(asked).admin().plan_member(leaver, PlanChange::Drained(false), secs(5));
+    assert_eq!(scene.answer(stays)?, Ok(()));
+    scene.until(millis(500), |_| false)?;
+    assert_eq!(scene.register(leaver, "later", Durability::Committed)?, Ok(()), "the removal is cancelled");
+    assert!(scene.until(secs(1), |scene| !scene.reports_removal(leaver))?);
     if seed.is_multiple_of(2) {
         scene.cluster.power_cut(NodeId(2), secs(12));
         scene.limit(leaver, Rates::default())?;
@@ -263,13 +249,13 @@ fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_the_only_copy_leaves_once_the_others_have_it() {
-    seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, true));
-    found_by("last_copy", Broken::CopiesUnasked, 1, |seed| leave(seed, true));
+    seeds::campaign(Seeds::one_of(1..=4), leave);
+    found_by("last_copy", Broken::CopiesUnasked, 1, leave);
 }
 
 /// The copies that stay have rotted, and no scrub has found that.
 fn leave_rot(seed: u64) -> Result<(), Found> {
-    let mut scene = Scene::found(seed, 3, true)?;
+    let mut scene = Scene::found(seed, 3)?;
     let leaver = NodeId(3);
     scene.register(leaver, PATH, Durability::Landed(3))?.expect("committed");
     for node in [NodeId(1), NodeId(2)] {
@@ -297,7 +283,7 @@ fn slow_the_copies_that_stay_are_verified_and_repaired_before_one_goes() {
 #[ignore = "CI tier"]
 fn slow_a_move_verifies_the_copies_once_however_long_that_takes() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut scene = Scene::found(seed, 3, true)?;
+        let mut scene = Scene::found(seed, 3)?;
         scene.register(NodeId(1), PATH, Durability::Landed(3))?.expect("committed");
         for node in scene.cluster.nodes() {
             scene.limit(node, Rates { serve: SLOW, receive: SLOW, ..Rates::default() })?;
@@ -319,59 +305,48 @@ fn slow_a_move_verifies_the_copies_once_however_long_that_takes() {
     });
 }
 
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_below_level_9_announcements_keep_a_node_with_the_only_copy() {
-    seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, false));
-}
-
 /// A removal that was repeated while its node restarted took the node for dead, and its only copy for lost. With an
 /// even seed, the first attempt already meets the silent node.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_short_silence_does_not_give_the_only_copy_up() {
-    for (seed, is_high) in [(1, true), (2, true), (2, false)] {
-        seeds::campaign(Seeds::one_of(seed..=seed), |seed| {
-            let mut scene = Scene::found(seed, 3, is_high)?;
-            let (asked, leaver) = (NodeId(1), NodeId(3));
-            scene.register_only_at(leaver)?;
-            if !seed.is_multiple_of(2) {
-                assert!(scene.remove(asked, leaver, secs(1))?.is_err());
+    seeds::campaign(Seeds::all_of(1..=2), |seed| {
+        let mut scene = Scene::found(seed, 3)?;
+        let (asked, leaver) = (NodeId(1), NodeId(3));
+        scene.register_only_at(leaver)?;
+        if !seed.is_multiple_of(2) {
+            assert!(scene.remove(asked, leaver, secs(1))?.is_err());
+        }
+        scene.cluster.kill(leaver, secs(20));
+        scene.until(secs(5), |_| false)?;
+        match scene.remove(asked, leaver, secs(5))? {
+            Err(MemberError::CopiesNeeded { report, answers: false }) => {
+                assert_eq!(paths(&report.at_risk), [PATH]);
             }
-            scene.cluster.kill(leaver, secs(20));
-            scene.until(secs(5), |_| false)?;
-            match scene.remove(asked, leaver, secs(5))? {
-                Err(MemberError::CopiesNeeded { report, answers: false }) => {
-                    assert_eq!(paths(&report.at_risk), [PATH]);
-                }
-                other => panic!("{other:?}"),
-            }
-            let report = scene.remove(asked, leaver, secs(60))?.expect("it returns, and is removed");
-            assert!(report.lost.is_empty() && scene.has_file(NodeId(1)) && scene.has_file(NodeId(2)));
-            Ok(())
-        });
-    }
+            other => panic!("{other:?}"),
+        }
+        let report = scene.remove(asked, leaver, secs(60))?.expect("it returns, and is removed");
+        assert!(report.lost.is_empty() && scene.has_file(NodeId(1)) && scene.has_file(NodeId(2)));
+        Ok(())
+    });
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_the_only_copy_is_removed_once_it_is_dead() {
-    for is_high in [true, false] {
-        seeds::campaign(Seeds::one_of(1..=1), |seed| {
-            let mut scene = Scene::found(seed, 3, is_high)?;
-            scene.register_only_at(NodeId(3))?;
-            scene.acknowledged = None;
-            scene.cluster.kill(NodeId(3), secs(3600));
-            let killed = scene.cluster.sim.now();
-            let report = scene.remove(NodeId(1), NodeId(3), secs(80))?.expect("it is removed");
-            assert_eq!(paths(&report.lost), [PATH]);
-            assert!(scene.cluster.sim.now().since(killed) >= secs(29));
-            Ok(())
-        });
-    }
+    seeds::campaign(Seeds::one_of(1..=1), |seed| {
+        let mut scene = Scene::found(seed, 3)?;
+        scene.register_only_at(NodeId(3))?;
+        scene.acknowledged = None;
+        scene.cluster.kill(NodeId(3), secs(3600));
+        let killed = scene.cluster.sim.now();
+        let report = scene.remove(NodeId(1), NodeId(3), secs(80))?.expect("it is removed");
+        assert_eq!(paths(&report.lost), [PATH]);
+        assert!(scene.cluster.sim.now().since(killed) >= secs(29));
+        Ok(())
+    });
 }
 
 /// Two of four nodes left while a third was down. Each counted the other as a voter that stays.
@@ -380,7 +355,7 @@ fn slow_a_node_with_the_only_copy_is_removed_once_it_is_dead() {
 #[ignore = "CI tier"]
 fn slow_two_nodes_that_leave_together_do_not_take_the_majority_away() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut scene = Scene::found(seed, 4, true)?;
+        let mut scene = Scene::found(seed, 4)?;
         scene.cluster.kill(NodeId(4), secs(3600));
         scene.until(secs(5), |_| false)?;
         let leave =
@@ -399,7 +374,7 @@ fn slow_two_nodes_that_leave_together_do_not_take_the_majority_away() {
 /// The number of copies falls to one, and the copy that stays is gone without its node knowing. With an even seed that
 /// node also loses its power during the repair.
 fn fewer_copies(seed: u64) -> Result<(), Found> {
-    let mut scene = Scene::found(seed, 2, true)?;
+    let mut scene = Scene::found(seed, 2)?;
     let keeper = scene.targets(1)?[0];
     let other = NodeId(3 - keeper.0);
     scene.register(other, PATH, Durability::Landed(2))?.expect("registered");
@@ -440,7 +415,7 @@ enum Meanwhile {
 /// A node is down while the shard's copies fall to one, and returns after that one has failed. With an even seed it
 /// also loses its power soon after its return.
 fn returns(seed: u64, meanwhile: Meanwhile) -> Result<(), Found> {
-    let mut scene = Scene::found(seed, 3, true)?;
+    let mut scene = Scene::found(seed, 3)?;
     let holder = scene.targets(1)?[0];
     let (away, third) = (NodeId(holder.0 % 3 + 1), NodeId((holder.0 + 1) % 3 + 1));
     scene.register(holder, PATH, Durability::Landed(3))?.expect("registered");
@@ -510,7 +485,7 @@ fn slow_a_node_that_returns_to_an_interrupted_deletion_asks_again() {
 #[ignore = "CI tier"]
 fn slow_a_deletion_that_has_waited_for_its_disk_asks_again() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let mut scene = Scene::found(seed, 3, true)?;
+        let mut scene = Scene::found(seed, 3)?;
         let holder = scene.targets(1)?[0];
         let failing = NodeId(holder.0 % 3 + 1);
         scene.register(holder, PATH, Durability::Landed(3))?.expect("registered");
@@ -536,7 +511,7 @@ fn slow_a_deletion_that_has_waited_for_its_disk_asks_again() {
 #[ignore = "CI tier"]
 fn slow_a_file_that_no_node_has_blocks_no_leave_and_no_move() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut scene = Scene::found(seed, 3, true)?;
+        let mut scene = Scene::found(seed, 3)?;
         scene.register(NodeId(1), PATH, Durability::Landed(3))?.expect("registered");
         scene.cluster.nodes().into_iter().for_each(|node| scene.lose_file(node));
         scene.acknowledged = None;
@@ -556,7 +531,7 @@ fn slow_a_file_that_no_node_has_blocks_no_leave_and_no_move() {
 #[ignore = "CI tier"]
 fn slow_other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_origin() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let mut scene = Scene::found(seed, 2, true)?;
+        let mut scene = Scene::found(seed, 2)?;
         let holder = scene.targets(1)?[0];
         let origin = NodeId(3 - holder.0);
         let (bytes, shard) = (content(7, 50_000), scene.engine(origin).shard(SHARD).expect("it exists"));
@@ -588,7 +563,7 @@ fn slow_other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_orig
 #[ignore = "CI tier"]
 fn slow_a_deleted_file_between_two_lost_ones_blocks_no_move() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut scene = Scene::found(seed, 3, true)?;
+        let mut scene = Scene::found(seed, 3)?;
         let keeper = scene.targets(1)?[0];
         let files = [("a", content(1, 50_000)), ("b", content(2, 50_000)), ("c", content(3, 50_000))];
         let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
@@ -625,7 +600,7 @@ fn slow_a_deleted_file_between_two_lost_ones_blocks_no_move() {
 #[ignore = "CI tier"]
 fn slow_a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut scene = Scene::found(seed, 3, true)?;
+        let mut scene = Scene::found(seed, 3)?;
         let holders = scene.targets(2)?;
         let (dead, asked) = (holders[0], NodeId(6 - holders[0].0 - holders[1].0));
         scene.place(asked, rules(2))?;
@@ -689,7 +664,7 @@ fn removed_and_added(
 #[ignore = "CI tier"]
 fn slow_a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let mut scene = Scene::found(seed, 4, true)?;
+        let mut scene = Scene::found(seed, 4)?;
         let (away, bytes) = removed_and_added(&mut scene, seed.is_multiple_of(2), false)?;
         let is_settled = |scene: &mut Scene| {
             let (holders, nodes) = (scene.cluster.holders(SHARD), scene.cluster.nodes());
@@ -701,19 +676,6 @@ fn slow_a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_giv
             holders.len() == 3 && nodes.into_iter().all(is_placed)
         };
         assert!(scene.until(secs(90), is_settled)?, "{:?}", scene.engine(away).problems());
-        Ok(())
-    });
-}
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_below_level_9_a_removed_holder_that_is_added_again_keeps_its_copy() {
-    seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut scene = Scene::found_up_to(Some(Level(8)), seed, 4, true)?;
-        let (away, bytes) = removed_and_added(&mut scene, true, true)?;
-        assert!(!scene.until(secs(20), |scene| scene.cluster.shard(away, SHARD).is_none())?);
-        assert!(scene.reports_kept(away, None) && !scene.names(away, &bytes).is_empty());
         Ok(())
     });
 }

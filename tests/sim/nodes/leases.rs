@@ -41,7 +41,6 @@ impl Leases {
             shards: 1 + u32::from(seed.is_multiple_of(2)),
             cores: 1 + u16::from(seed.is_multiple_of(5)),
             snapshot_entries: if seed.is_multiple_of(4) { 30 } else { 1000 },
-            has_duties: true,
             ..three()
         };
         Self::of(Cluster::new(seed, SimOptions::default(), shape))

@@ -21,7 +21,7 @@ const BYTES: usize = 6 << 20;
 
 /// Founds a cluster at the newest level. Returns it with its nodes, the shard's leader first.
 fn cluster(seed: u64) -> Result<(Cluster, [NodeId; 3]), Found> {
-    let mut cluster = founded(seed, Shape { has_placement: true, ..three() })?;
+    let mut cluster = founded(seed, three())?;
     assert!(cluster.until(secs(20), |cluster| cluster.is_assembled())?);
     cluster.go_on(secs(2))?;
     let nodes = leader_first(&cluster);

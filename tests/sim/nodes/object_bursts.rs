@@ -19,7 +19,7 @@ const SHARD: ShardId = ShardId(0);
 const WRITER: NodeId = NodeId(1);
 
 fn found(seed: u64, nodes: u64) -> Result<(Cluster, Shard), Found> {
-    let shape = Shape { nodes, shards: 1, has_placement: true, ..three() };
+    let shape = Shape { nodes, shards: 1, ..three() };
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     cluster.go_on(secs(5))?;

@@ -24,7 +24,7 @@ const READER: NodeId = NodeId(2);
 const THIRD: NodeId = NodeId(3);
 
 pub(super) fn found(seed: u64) -> Result<Cluster, Found> {
-    let shape = Shape { shards: 1, snapshot_entries: 16, has_placement: true, ..three() };
+    let shape = Shape { shards: 1, snapshot_entries: 16, ..three() };
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     cluster.go_on(secs(5))?;

@@ -33,8 +33,7 @@ impl Cluster {
 /// Runs a cluster whose replicas may skip commands for a while. Returns whether the manifests differ afterwards. Each
 /// node has to name the others that differ from it.
 fn part(seed: u64, broken: Option<Broken>) -> bool {
-    // Nodes compare their manifests from level 4 on.
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded()).expect("sound so far");
     cluster.go_on(secs(5)).expect("sound so far");

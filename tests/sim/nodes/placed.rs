@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringway::admin::duties::PlanChange;
 use ringway::admin::members::{MemberRole, PlacementChange};
-use ringway::cluster::Level;
 use ringway::status::{GroupId, PlacementReport};
 use ringway::{
     ChangeError, ChangeOptions, Digest, Durability, Engine, Nanos, NewSegment, NoAnswer, NodeId, Reply,
@@ -35,7 +34,7 @@ pub(super) struct Placed {
 
 impl Placed {
     pub(super) fn found(seed: u64, shape: Shape) -> Result<Self, Found> {
-        let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_placement: true, ..shape });
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
         let founders = if shape.grows { 1 } else { cluster.hosts.len() };
@@ -43,10 +42,10 @@ impl Placed {
             cluster.hosts.iter().take(founders).all(|host| {
                 let probes = host.probes.borrow();
                 let group = probes.iter().find_map(|probe| probe.cluster());
-                group.is_some_and(|group| group.machine().borrow().level() == Level::READ)
+                group.is_some_and(|group| group.machine().borrow().is_lifted())
             })
         })?;
-        assert!(is_high, "the cluster has the level of placement");
+        assert!(is_high, "the cluster has its level");
         Ok(Self { cluster, segments: BTreeMap::new(), least: 0, members: founders as u64, next: 0 })
     }
 

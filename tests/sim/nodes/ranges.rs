@@ -34,8 +34,7 @@ const RANGE: Range<usize> = CHUNK_BYTES + 2 * LEAF_BYTES - 10..CHUNK_BYTES + 2 *
 /// Returns a cluster that has the object, and its content. With three cores, another one than the shard's reads.
 fn with_object(seed: u64) -> Result<(Cluster, Vec<u8>), Found> {
     let cores = if seed.is_multiple_of(2) { 1 } else { 3 };
-    let mut cluster =
-        Cluster::new(seed, SimOptions::default(), Shape { shards: 1, cores, has_placement: true, ..three() });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { shards: 1, cores, ..three() });
     cluster.working = false;
     cluster.go_on(secs(5))?;
     let bytes = content(1, BYTES).to_vec();

@@ -148,7 +148,7 @@ fn compactor(cluster: &Cluster) -> Option<NodeId> {
 
 /// Founds a cluster with the compactor lease alone. Returns it with the holder.
 fn with_compactor(seed: u64, shape: Shape) -> Result<(Cluster, NodeId), Found> {
-    let mut cluster = founded(seed, Shape { has_duties: true, ..shape })?;
+    let mut cluster = founded(seed, shape)?;
     let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
     let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
     cluster
@@ -231,7 +231,7 @@ fn the_checker_applied_once_finds_a_registrar_that_repeats_a_change_with_an_unkn
 #[ignore = "CI tier"]
 fn slow_a_change_that_a_node_queues_after_the_loss_of_its_disk_is_registered_although_it_holds_no_copy() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let mut cluster = founded(seed, Shape { nodes: 4, has_placement: true, ..three() })?;
+        let mut cluster = founded(seed, Shape { nodes: 4, ..three() })?;
         let mut change = PlacementChange::default();
         change.copies = Some(3);
         let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();

@@ -42,8 +42,7 @@ struct Scene {
 impl Scene {
     /// The seed decides which files are small, and which ones an engine has written.
     fn new(seed: u64, nodes: u64) -> Result<Self, Found> {
-        let shape =
-            Shape { nodes, shards: 1, snapshot_entries: 16, has_placement: true, has_trash: true, ..three() };
+        let shape = Shape { nodes, shards: 1, snapshot_entries: 16, has_trash: true, ..three() };
         let mut scene =
             Self { cluster: Cluster::new(seed, SimOptions::default(), shape), contents: Vec::new() };
         scene.cluster.working = false;

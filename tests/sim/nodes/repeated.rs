@@ -38,12 +38,8 @@ fn handle(cluster: &Cluster, node: NodeId) -> Shard {
 }
 
 fn ready(seed: u64) -> Result<Cluster, Found> {
-    // With duties, the level of a new cluster rises. Receipts also come from snapshots.
-    let mut cluster = Cluster::new(
-        seed,
-        SimOptions::default(),
-        Shape { snapshot_entries: 16, has_duties: true, ..three() },
-    );
+    // Receipts also come from snapshots.
+    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { snapshot_entries: 16, ..three() });
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(secs(2))?;

@@ -7,7 +7,7 @@ use ringway::admin::duties::{
     Capability, DutyError, LeaseKind, LeaseMode, LeaseRule, PlanChange, Route, Router, Strategy,
 };
 use ringway::admin::members::PlacementChange;
-use ringway::cluster::{ClusterState, LeaseId, Level, ReplicaState};
+use ringway::cluster::{ClusterState, LeaseId, ReplicaState};
 use ringway::status::{ClusterEvent, GroupId, ProblemKind};
 use ringway::uring::Errno;
 use ringway::{
@@ -44,14 +44,12 @@ struct Run {
 }
 
 impl Run {
-    /// Founds a cluster whose builds have this level, or the newest.
-    fn found(seed: u64, nodes: u64, shards: u32, level: Option<Level>) -> Result<Self, Found> {
+    fn found(seed: u64, nodes: u64, shards: u32) -> Result<Self, Found> {
         let cores = 1 + u16::from(seed.is_multiple_of(5));
         let snapshot_entries = if seed.is_multiple_of(4) { 30 } else { 1000 };
-        let shape = Shape { nodes, shards, cores, snapshot_entries, has_placement: true, ..three() };
+        let shape = Shape { nodes, shards, cores, snapshot_entries, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
-        cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
         let (outstanding, queued, refused) = Default::default();
         Ok(Self { cluster, outstanding, queued, next: 0, refused })
@@ -213,16 +211,14 @@ impl Run {
             2 * state.owners(*shard).filter(|node| !lost.contains(node)).count() > replicas
         };
         let shards: Vec<ShardId> = state.shards().filter(keeps).collect();
-        if state.level() >= Level::SHARDS {
-            let (begun, leader) = (self.cluster.sim.now(), leader.is_some_and(|node| lost.contains(&node)));
-            self.takes_writes(&shards)?;
-            let took = self.cluster.sim.now().since(begun).0 / Nanos::MILLISECOND.0;
-            eprintln!(
-                "{} shards take writes {took} ms after the loss; with the cluster's leader: {leader}",
-                shards.len()
-            );
-            self.until("there is a primary", WRITES_WITHIN, &mut |run| run.primary().is_some())?;
-        }
+        let (begun, leader) = (self.cluster.sim.now(), leader.is_some_and(|node| lost.contains(&node)));
+        self.takes_writes(&shards)?;
+        let took = self.cluster.sim.now().since(begun).0 / Nanos::MILLISECOND.0;
+        eprintln!(
+            "{} shards take writes {took} ms after the loss; with the cluster's leader: {leader}",
+            shards.len()
+        );
+        self.until("there is a primary", WRITES_WITHIN, &mut |run| run.primary().is_some())?;
         lost.into_iter().for_each(|node| self.cluster.kill(node, millis(10)));
         Ok(())
     }
@@ -231,21 +227,6 @@ impl Run {
     fn vacate(&mut self, node: NodeId) -> Result<(), Found> {
         self.insist(&|engine| engine.admin().plan_member(node, PlanChange::Drained(true), secs(5)))?;
         self.insist(&|engine| engine.admin().plan_member(node, PlanChange::Priority(0), secs(5)))
-    }
-
-    fn upgrade(&mut self) -> Result<(), Found> {
-        for node in self.cluster.nodes() {
-            self.cluster.host_mut(node).held_at = None;
-            self.cluster.kill(node, millis(50));
-            self.work(millis(200 + self.draw(1500)))?;
-        }
-        let mut asked = None;
-        self.until("the level rises", secs(60), &mut |run| {
-            if asked.as_mut().is_none_or(|reply| poll(reply).is_some()) {
-                asked = run.running().first().map(|node| run.engine(*node).admin().raise_level(secs(5)));
-            }
-            run.state().level() >= Level::SHARDS
-        })
     }
 
     /// Returns the shards for which the problems of some node say that they have no writer, with the messages.
@@ -261,7 +242,7 @@ impl Run {
 #[ignore = "CI tier"]
 fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
     seeds::campaign(Seeds::one_of(1..=8), |seed| {
-        let mut run = Run::found(seed, 4, 4, None)?;
+        let mut run = Run::found(seed, 4, 4)?;
         let shards = run.cluster.shards();
         run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
         run.takes_writes(&shards)?;
@@ -316,7 +297,7 @@ fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
 #[ignore = "CI tier"]
 fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
-        let mut run = Run::found(seed, 5, 6, None)?;
+        let mut run = Run::found(seed, 5, 6)?;
         run.place(3)?;
         run.settle(&|_| {})?;
         run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
@@ -332,7 +313,7 @@ fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the
 #[ignore = "CI tier"]
 fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
-        let (mut run, shard) = (Run::found(seed, 3, 2, None)?, ShardId(1));
+        let (mut run, shard) = (Run::found(seed, 3, 2)?, ShardId(1));
         let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
         run.insist(&|engine| match seed % 2 {
             0 => engine.admin().set_shard_lease(shard, WRITER, patient, secs(5)),
@@ -356,7 +337,7 @@ fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
 #[ignore = "CI tier"]
 fn slow_a_hand_over_right_after_the_lease_was_switched_on_reaches_its_node() {
     seeds::campaign(Seeds::one_of(1..=24), |seed| {
-        let mut run = Run::found(seed, 3, 1, None)?;
+        let mut run = Run::found(seed, 3, 1)?;
         run.cluster.go_on(secs(2))?;
         let engine = run.engine(NodeId(1 + run.draw(3)));
         let to = NodeId(1 + run.draw(3));
@@ -382,7 +363,7 @@ fn slow_a_hand_over_right_after_the_lease_was_switched_on_reaches_its_node() {
 #[ignore = "CI tier"]
 fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let (mut run, shard) = (Run::found(seed, 3, 1, None)?, ShardId(0));
+        let (mut run, shard) = (Run::found(seed, 3, 1)?, ShardId(0));
         let hand_over = |run: &mut Run, kind, to| {
             run.insist(&|engine| engine.admin().hand_lease_over(kind, Some(to), secs(8)))
         };
@@ -418,57 +399,11 @@ fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     });
 }
 
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
-    seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let mut run = Run::found(seed, 4, 4, Some(Level::GROWING))?;
-        run.place(3)?;
-        run.settle(&|_| {})?;
-        run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
-        let state = run.state();
-        let lacking = run.running().into_iter().find(|node| state.shards_of(*node).count() < 4);
-        run.insist(&|engine| engine.admin().hand_lease_over(WRITER, lacking, secs(5)))?;
-        run.until("there is a problem", secs(20), &mut |run| !run.vacancies().is_empty())?;
-        assert!(run.vacancies().values().all(|why| why.contains("level 11")), "{:?}", run.vacancies());
-        let refused = run.engine(NodeId(1)).admin().set_shard_lease(
-            ShardId(0),
-            WRITER,
-            rule(LeaseMode::Manual),
-            secs(1),
-        );
-        assert_eq!(run.cluster.answer_of(refused)?, Err(DutyError::LevelTooLow));
-        run.upgrade()?;
-        run.takes_writes(&run.cluster.shards())?;
-        run.until("the problem ends", secs(5), &mut |run| run.vacancies().is_empty())
-    });
-}
-
-/// The primary took the shards that it lacks for unopened ones, and passed its lease on every three seconds.
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
-    seeds::campaign(Seeds::one_of([1]), |seed| {
-        let mut run = Run::found(seed, 5, 8, Some(Level::GROWING))?;
-        run.place(3)?;
-        run.settle(&|_| {})?;
-        run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
-        run.until("there is a primary", secs(10), &mut |run| run.primary().is_some())?;
-        let before = run.state();
-        assert!(before.shards_of(run.primary().expect("there is one")).count() < 8);
-        run.cluster.go_on(secs(10))?;
-        assert_eq!(run.state().duties().lease(WRITER).epoch, before.duties().lease(WRITER).epoch);
-        Ok(())
-    });
-}
-
 /// The fence lets the compactor open a session, and its engine registered and deleted anything through the queue.
 #[test]
 fn one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let mut run = Run::found(seed, 3, 2, None)?;
+        let mut run = Run::found(seed, 3, 2)?;
         let (shard, free, manual) = (ShardId(1), ShardId(0), rule(LeaseMode::Manual));
         run.insist(&|engine| engine.admin().set_shard_lease(shard, LeaseKind::Compactor, manual, secs(5)))?;
         let holder = |run: &Run| {

@@ -21,7 +21,7 @@ const SHARD: ShardId = ShardId(0);
 /// Returns a cluster that takes writes. The seed decides the number of nodes and the speed of each disk.
 fn founded(seed: u64, shape: Shape) -> Result<Leases, Found> {
     let nodes = if seed.is_multiple_of(3) { 5 } else { 3 };
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { nodes, has_duties: true, ..shape });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { nodes, ..shape });
     cluster.working = false;
     for node in cluster.nodes() {
         let (least, most) = match seed % 4 {

@@ -1,4 +1,4 @@
-//! Placement under faults, from level 11 on: pins, moves that cannot advance, and the leaders of the shards' groups.
+//! Placement under faults: pins, moves that cannot advance, and the leaders of the shards' groups.
 
 use ringway::admin::duties::PlanChange;
 use ringway::admin::members::TransferLeaderError;

@@ -31,7 +31,7 @@ struct Scene {
 
 impl Scene {
     fn new(seed: u64, rates: Rates) -> Result<Self, Found> {
-        let shape = Shape { cores: cores_of(seed), has_placement: true, rates, ..three() };
+        let shape = Shape { cores: cores_of(seed), rates, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.go_on(secs(5))?;
@@ -123,7 +123,7 @@ fn handle(cluster: &Cluster, node: NodeId) -> Shard {
 #[test]
 fn the_bytes_of_puts_take_turns_on_the_other_cores() {
     seeds::campaign(Seeds::all_of(1..=1), |seed| {
-        let shape = Shape { shards: 1, cores: 3, has_placement: true, ..three() };
+        let shape = Shape { shards: 1, cores: 3, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.go_on(secs(5))?;

@@ -50,7 +50,7 @@ pub(super) fn tails_folder() -> String {
 }
 
 fn founded(shape: Shape, seed: u64) -> Result<Cluster, Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..shape });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     Ok(cluster)

@@ -35,7 +35,7 @@ fn check(holds: bool, what: &str) -> Result<(), Found> {
 }
 
 fn shape(seed: u64) -> Shape {
-    Shape { shards: SHARDS, cores: 1 + (seed % 2) as u16, has_placement: true, ..three() }
+    Shape { shards: SHARDS, cores: 1 + (seed % 2) as u16, ..three() }
 }
 
 impl Cluster {

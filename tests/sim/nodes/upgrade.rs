@@ -1,5 +1,5 @@
-//! Rolling upgrades. Builds of level 1 are replaced one by one, and some of them go back. The level may be raised at
-//! any moment, while nodes fail. A build of level 1 must never receive data that only level 2 has.
+//! Rolling upgrades. Nodes that act as the last release are replaced one by one, and some of them go back. The level may be raised at
+//! any moment, while nodes fail. Such a node must never take part in a cluster of the new level.
 
 use std::cell::{Cell, RefCell};
 
@@ -12,10 +12,12 @@ use support::seeds::Seeds;
 
 use super::broken::found_by;
 use super::checks::Found;
+use super::cluster::Cluster;
 use super::history::History;
 use super::host::{Shape, poll, three};
 use super::seeds;
 use super::{millis, secs};
+use crate::simulator::SimOptions;
 
 /// Number of seeds in the long tier.
 const SEEDS: u64 = 16;
@@ -42,9 +44,9 @@ impl Upgrade {
     fn check(&mut self) -> Result<(), Found> {
         for node in self.history.cluster.nodes() {
             if self.history.cluster.host(node).is_old
-                && self.level(node).is_some_and(|level| level > Level::FIRST)
+                && self.level(node).is_some_and(|level| level > Level::PREVIOUS)
             {
-                let what = format!("the build of level 1 on node {node} is sent what only level 2 has");
+                let what = format!("the old build on node {node} has applied the new level");
                 return Err(Found { checker: "old_builds", what });
             }
         }
@@ -156,4 +158,21 @@ fn slow_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
 fn slow_the_checkers_find_that_the_level_is_raised_without_promises() {
     let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
+}
+
+/// A cluster whose founder stopped early stayed at level 1 until all members had run for a day.
+#[test]
+fn a_majority_gives_a_new_cluster_its_level_when_a_member_goes_at_the_founding() {
+    seeds::campaign(Seeds::all_of(1..=4), |seed| {
+        let mut cluster = Cluster::new(seed, SimOptions::default(), three());
+        cluster.working = false;
+        let level = |cluster: &Cluster| {
+            cluster.state().and_then(|state| state.borrow().cluster().map(|_| state.borrow().level()))
+        };
+        assert!(cluster.until(secs(20), |cluster| level(cluster).is_some())?);
+        assert_eq!(level(&cluster), Some(Level::FIRST));
+        cluster.kill(NodeId(2 + seed % 2), secs(3600));
+        assert!(cluster.until(secs(20), |cluster| level(cluster) == Some(Level::BUILD))?);
+        Ok(())
+    });
 }

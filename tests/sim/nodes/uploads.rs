@@ -47,7 +47,7 @@ impl Scene {
     fn new(seed: u64, shares_extents: bool) -> Result<Self, Found> {
         let mut options = SimOptions::default();
         options.disk.reflink = shares_extents;
-        let shape = Shape { snapshot_entries: 16, has_placement: true, has_trash: true, ..three() };
+        let shape = Shape { snapshot_entries: 16, has_trash: true, ..three() };
         let mut cluster = Cluster::new(seed, options, shape);
         cluster.working = false;
         cluster.go_on(secs(5))?;

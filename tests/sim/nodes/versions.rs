@@ -34,7 +34,7 @@ fn known(cluster: &Cluster) -> BTreeSet<Option<String>> {
 }
 
 fn run(seed: u64) -> Result<(), Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(secs(5))?;

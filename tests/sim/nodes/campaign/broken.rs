@@ -111,9 +111,7 @@ faults! {
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 248, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
-        "named_bytes", ObjectSourceDropped, 155, [Objects, LateUpgrade, SlowDisk];
-    slow_a_hidden_entry_that_stays_is_found:
-        "leftovers", ObjectLeftoversKept, 610, [Objects, LateUpgrade, Kill];
+        "named_bytes", ObjectSourceDropped, 155, [Objects, SlowDisk];
     slow_a_draft_without_a_flush_is_found:
         "named_bytes", DraftUnflushed, 11, [Objects, Streams];
     slow_a_draft_without_a_durable_name_is_found:
@@ -149,7 +147,7 @@ faults! {
     slow_a_snapshot_that_outruns_the_notes_is_found: "bucket_ranges", NotesOutrun, 405, [Trash, Buckets, Kill];
     slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 128, [Trash, Buckets, Kill];
     slow_a_task_before_the_start_is_found:
-        "a panic", TasksBeforeStart, 1328, [Objects, Buckets, LateUpgrade, Kill];
+        "a panic", TasksBeforeStart, 1328, [Objects, Buckets, Kill];
     slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 128, [Buckets, Kill];
 }
 

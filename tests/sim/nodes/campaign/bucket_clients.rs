@@ -24,11 +24,7 @@ type Outcome = Result<&'static str, Box<dyn Error>>;
 
 impl Run {
     pub fn step_buckets(&mut self) {
-        if !self.plan.has(Item::Buckets)
-            || !self.is_upgraded
-            || self.calls.len() >= CALLS_MAX
-            || !self.is_due(20)
-        {
+        if !self.plan.has(Item::Buckets) || self.calls.len() >= CALLS_MAX || !self.is_due(20) {
             return;
         }
         let id = self.any_shard();

@@ -21,7 +21,7 @@ impl Run {
     /// Lets each node ask for a list of its own, just before an event.
     pub fn race_for_buckets(&mut self, seed: u64) {
         let mut rng = Rng::new(seed ^ 0xb0c7);
-        if !self.plan.has(Item::Buckets) || !self.is_upgraded || rng.coin() {
+        if !self.plan.has(Item::Buckets) || rng.coin() {
             return;
         }
         for engine in Vec::from_iter(self.cluster.hosts.iter().filter_map(|host| host.engine().cloned())) {

@@ -29,8 +29,7 @@ impl Run {
     /// Lets an event happen, and the engines work until the next one.
     pub fn event(&mut self, Event { first, second, seed }: Event) -> Result<(), Found> {
         self.choices.replace(Rng::new(seed));
-        // Below the newest level a cluster outlives faults only.
-        let is_possible = |item: &Item| self.plan.has(*item) && (self.is_upgraded || FAULTS.contains(item));
+        let is_possible = |item: &Item| self.plan.has(*item);
         let mut items: Vec<Item> = [Some(first), second].into_iter().flatten().filter(is_possible).collect();
         // What lasts longer comes first. A node joins after it has left.
         items.sort_by_key(|item| {
@@ -179,13 +178,20 @@ impl Run {
         self.abandoned.insert(path, until);
     }
 
-    /// Replaces the builds of level 15 under load. The level rises while puts of the former way are under way.
+    /// Replaces the build of one more node.
+    pub fn upgrade_node(&mut self) -> Result<(), Found> {
+        let Some(host) = self.cluster.hosts.iter_mut().find(|host| host.is_old) else { return Ok(()) };
+        host.is_old = false;
+        let node = host.node;
+        self.stop(Item::Upgrade, node, millis(50 + self.choose(300)));
+        self.load(millis(self.choose(800)))
+    }
+
+    /// Replaces the remaining builds. The level rises while puts are under way.
     pub fn upgrade_amid_puts(&mut self) -> Result<(), Found> {
         self.make_whole()?;
-        for node in self.cluster.nodes() {
-            self.cluster.host_mut(node).held_at = None;
-            self.stop(Item::Kill, node, millis(50));
-            self.load(millis(self.choose(400)))?;
+        for _ in self.cluster.nodes() {
+            self.upgrade_node()?;
         }
         self.calm()?;
         self.tell(format_args!("the level is raised"));
@@ -196,33 +202,8 @@ impl Run {
             run.begin_large_puts(run.any_writer(shard), shard);
             run.load(millis(500))?;
             let answer = raised.map(|call| run.answer(call)).transpose()?;
-            let is_raised = matches!(answer, Some(Ok(level)) if level == Level::READ.0);
+            let is_raised = matches!(answer, Some(Ok(level)) if level == Level::BUILD.0);
             Ok((!is_raised).then(|| found("answers", format!("the level does not rise: {answer:?}"))))
         })
-    }
-
-    /// Replaces the builds one after the other amid faults, and raises the level. Some growing files have a writer
-    /// then, and some do not.
-    pub fn upgrade(&mut self) -> Result<(), Found> {
-        let mut events = self.plan.events.clone().into_iter();
-        for node in self.cluster.nodes() {
-            events.next().map_or(Ok(()), |event| self.event(event))?;
-            self.cluster.host_mut(node).held_at = None;
-            self.stop(Item::Upgrade, node, millis(50 + self.choose(300)));
-            self.load(millis(self.choose(800)))?;
-        }
-        self.calm()?;
-        self.work(secs(2))?;
-        for path in self.paths() {
-            if self.choose(2) == 0 {
-                self.abandon(path, self.now().plus(secs(5 + self.choose(30))));
-            }
-        }
-        self.tell(format_args!("the level is raised"));
-        let level = self.insist("the level rises", |engine| engine.admin().raise_level(secs(5)))?;
-        assert_eq!(level, Level::READ.0);
-        self.is_upgraded = true;
-        // A loss has to wait until the growing files are listed.
-        self.make_whole()
     }
 }

@@ -26,7 +26,7 @@ impl Run {
     /// Lets one node add two keys and remove one of them, while each node asks for the keys. An event follows.
     pub fn change_keys(&mut self, seed: u64) {
         // The recovery of a cluster loses the entries that its survivor lacks.
-        if !self.plan.has(Item::Buckets) || self.plan.has(Item::RecoverCluster) || !self.is_upgraded {
+        if !self.plan.has(Item::Buckets) || self.plan.has(Item::RecoverCluster) {
             return;
         }
         let engines = Vec::from_iter(self.cluster.hosts.iter().filter_map(|host| host.engine().cloned()));

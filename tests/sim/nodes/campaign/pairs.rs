@@ -92,7 +92,7 @@ impl Run {
             (Item::Updates, &|| wishes(&|_, wish| matches!(wish, Wish::Put { update: true, .. }))),
             (Item::Sleep, &|| shards().any(|shard| shard.group().is_asleep())),
             (Item::Markers, &|| self.markers.as_ref().is_some_and(|markers| markers.writer().is_some())),
-            (Item::Objects, &|| self.is_upgraded && self.objects.pending().is_some()),
+            (Item::Objects, &|| self.objects.pending().is_some()),
             (Item::Streams, &|| self.objects.is_writing(Item::Streams)),
             (Item::Uploads, &|| self.objects.is_writing(Item::Uploads)),
             (Item::Ambush, &|| self.objects.is_writing(Item::Ambush)),

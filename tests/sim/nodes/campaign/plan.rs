@@ -94,15 +94,13 @@ items! {
         Abandon;
     /// Beginnings at an earlier level.
     BEGINNINGS:
-        /// The cluster begins at level 9, and is upgraded amid faults.
-        Upgrade,
-        /// Half of the events happen at level 15. The level then rises amid puts.
-        LateUpgrade;
+        /// The nodes begin as the last release, and are replaced during the first half of the events. The level then
+        /// rises amid puts.
+        Upgrade;
 }
 
 /// Items that need `Objects`, each with the percentage of such seeds that have it.
-const OF_OBJECTS: [(Item, u64); 4] =
-    [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60), (Item::LateUpgrade, 30)];
+const OF_OBJECTS: [(Item, u64); 3] = [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60)];
 
 /// Returns the kinds of events that the table of pairs has.
 pub fn event_kinds() -> Vec<Item> {
@@ -175,9 +173,6 @@ impl Plan {
         items.extend(
             OF_OBJECTS.into_iter().filter_map(|(item, percent)| (own.below(100) < percent).then_some(item)),
         );
-        if items.contains(&Item::Upgrade) {
-            items.remove(&Item::LateUpgrade);
-        }
         let (first, second) = pair_of(seed);
         items.extend([first, second].into_iter().flat_map(|item| [Some(item), item.need()]).flatten());
         drop_idle(&mut items);
@@ -277,7 +272,6 @@ fn shape(rng: &mut Rng, items: &BTreeSet<Item>) -> Shape {
         snapshot_entries: [16, 30, RaftConfig::default().snapshot_entries][rng.index(3)],
         rates: Rates { receive, serve, shard_receive, shard_serve, shares: WorkShares::default() },
         churn: true,
-        has_duties: true,
         ..three()
     }
 }

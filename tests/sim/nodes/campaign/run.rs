@@ -1,6 +1,7 @@
 //! One run of the campaign: the cluster, its engines, and the steps in which they go on.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::{Arguments, Debug};
 use std::pin::{Pin, pin};
@@ -8,7 +9,6 @@ use std::rc::Rc;
 
 use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule, PlanChange};
 use ringway::admin::members::PlacementChange;
-use ringway::cluster::Level;
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::{Change, State, is_below_puts};
 use ringway::status::{Problem, ProblemKind};
@@ -17,7 +17,7 @@ use ringway::{Engine, Nanos, NodeId, Shard, ShardId};
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::{Cluster, poll_call};
 use crate::nodes::markers::{Driver, Markers, confirm};
-use crate::nodes::tails::{UNLISTED, found};
+use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
 use crate::simulator::{Rng, SimOptions};
 
@@ -95,7 +95,6 @@ pub struct Run {
     pub unconfirmed_cuts: usize,
     /// Nodes that have lost records. They report the copies that they have set aside.
     pub without_records: Vec<NodeId>,
-    pub is_upgraded: bool,
     is_told: bool,
 }
 
@@ -118,21 +117,18 @@ fn check_writer(shard: ShardId, changes: &[Change], state: &State) -> Result<(),
 impl Run {
     pub fn new(seed: u64, plan: Plan) -> Self {
         let mut cluster = Cluster::new(seed, SimOptions::default(), plan.shape());
-        let is_upgraded = !plan.has(Item::Upgrade);
         cluster.working = false;
         cluster.ledger.has_bursts = plan.has(Item::SmallFiles);
         cluster.ledger.bytes_min =
             if plan.has(Item::SmallFiles) { 0 } else { INLINE_FILE_BYTES_MAX as usize + 1 };
         for host in &mut cluster.hosts {
-            host.held_at =
-                (!is_upgraded).then_some(UNLISTED).or(plan.has(Item::LateUpgrade).then_some(Level(15)));
+            host.is_old = plan.has(Item::Upgrade);
             cluster.sim.host(host.node).deleted = Some(Vec::new());
         }
         let ledger = Rc::new(RefCell::new(Ledger::default()));
         let objects = Objects::default();
         let pasts = Pasts::default();
         let removals = Rc::clone(&pasts.removals);
-        let has_one_level = is_upgraded && !plan.has(Item::LateUpgrade);
         let (observer, holders) = (Rc::clone(&ledger), Rc::clone(&objects.holders));
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
         cluster.checks.borrow_mut().observer = Some(Box::new(move |shard, changes, state| {
@@ -140,14 +136,12 @@ impl Run {
             check_keys(shard, state)?;
             removals.borrow_mut().note(shard, changes, state);
             check_parts(shard, changes, state)?;
-            if has_one_level {
-                check_times(shard, changes, state)?;
-            }
+            check_times(shard, changes, state)?;
             holders.borrow_mut().insert((shard, state.applied()), state.fence().writer.holder);
             if shard == SHARD { observer.borrow_mut().applied(state) } else { Ok(()) }
         }));
         let paths = PATHS.into_iter().take(plan.files.len()).filter(|_| plan.has(Item::Growing));
-        let reader = |path, node| Reader::new(path, NodeId(node), node == 2 && is_upgraded);
+        let reader = |path, node| Reader::new(path, NodeId(node), node == 2);
         let keeps_copies = !plan.items.iter().any(|item| item.weakens() || *item == Item::Replicas);
         Self {
             markers: Markers::new(&cluster, keeps_copies),
@@ -157,7 +151,6 @@ impl Run {
             plan,
             cluster,
             ledger,
-            is_upgraded,
             spans: Vec::new(),
             victim: None,
             orders: Orders::default(),
@@ -199,9 +192,6 @@ impl Run {
         }
         self.load(millis(300))?;
         self.load(millis(300))?;
-        if !self.is_upgraded {
-            self.upgrade()?;
-        }
         for node in
             self.cluster.nodes().into_iter().filter(|_| self.plan.has(Item::Zones)).collect::<Vec<_>>()
         {
@@ -220,8 +210,10 @@ impl Run {
             confirm(self, |_| true)?;
         }
         for (number, event) in self.plan.events.clone().into_iter().enumerate() {
-            if self.plan.has(Item::LateUpgrade) && number == self.plan.events.len() / 2 {
-                self.upgrade_amid_puts()?;
+            match number.cmp(&(self.plan.events.len() / 2)) {
+                Ordering::Less if number % 2 == 1 => self.upgrade_node()?,
+                Ordering::Equal if self.plan.has(Item::Upgrade) => self.upgrade_amid_puts()?,
+                Ordering::Less | Ordering::Equal | Ordering::Greater => {}
             }
             self.event(event)?;
         }

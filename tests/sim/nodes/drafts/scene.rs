@@ -39,13 +39,7 @@ pub fn check(faults: &[Broken], scene: impl Fn(&mut Scene) -> Result<bool, Found
 
 impl Scene {
     pub fn new(seed: u64) -> Result<Self, Found> {
-        let shape = Shape {
-            cores: cores_of(seed),
-            snapshot_entries: 50,
-            has_placement: true,
-            has_trash: true,
-            ..three()
-        };
+        let shape = Shape { cores: cores_of(seed), snapshot_entries: 50, has_trash: true, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.go_on(secs(5))?;

@@ -22,7 +22,7 @@ struct Scene {
 impl Scene {
     /// Returns a cluster with its first cut.
     fn new(seed: u64) -> Result<Self, Found> {
-        let shape = Shape { shards: 0, has_cuts: true, has_duties: true, ..three() };
+        let shape = Shape { shards: 0, has_cuts: true, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         let mut scene = Self { markers: Markers::new(&cluster, true).expect("the shape has cuts"), cluster };

@@ -46,7 +46,7 @@ impl Wake for Asker {
 impl Script {
     /// Returns a cluster with a writer, and without a cut.
     fn new(seed: u64) -> Result<Self, Found> {
-        let shape = Shape { shards: 0, has_cuts: true, has_duties: true, ..three() };
+        let shape = Shape { shards: 0, has_cuts: true, ..three() };
         let disk = DiskOptions { commit: Chance::NEVER, ..DiskOptions::default() };
         let mut cluster = Cluster::new(seed, SimOptions { disk, ..SimOptions::default() }, shape);
         cluster.working = false;

@@ -103,7 +103,7 @@ impl Scene {
 }
 
 fn scene(seed: u64, has_copy: bool) -> Result<(), Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(secs(2))?;

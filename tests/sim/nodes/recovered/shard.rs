@@ -7,7 +7,6 @@ use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::admin::members::PlacementChange;
 use ringway::admin::repair::{ShardRecoveryError, ShardRecoveryOptions};
 use ringway::broken::Broken;
-use ringway::cluster::Level;
 use ringway::status::{GroupId, ProblemKind, ShardRecovery};
 use ringway::{ChangeOptions, Durability, Engine, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
@@ -47,7 +46,7 @@ impl Scene {
     fn new(seed: u64, copies: u32, has_lease: bool) -> Result<Self, Found> {
         let snapshot_entries = if seed.is_multiple_of(2) { 16 } else { 1000 };
         let cores = 1 + (seed / 2 % 2) as u16;
-        let shape = Shape { nodes: 5, shards: 2, cores, snapshot_entries, has_placement: true, ..three() };
+        let shape = Shape { nodes: 5, shards: 2, cores, snapshot_entries, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         let mut scene =
@@ -55,7 +54,7 @@ impl Scene {
         scene.wait("the cluster is founded", |scene| {
             let probes = scene.cluster.host(NodeId(1)).probes.borrow();
             let group = probes.iter().find_map(|probe| probe.cluster());
-            group.is_some_and(|group| group.machine().borrow().level() >= Level::SHARDS)
+            group.is_some_and(|group| group.machine().borrow().is_lifted())
         })?;
         let (engine, mut change) = (scene.engine(NodeId(1))?, PlacementChange::default());
         change.copies = Some(copies);

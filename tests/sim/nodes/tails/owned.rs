@@ -52,7 +52,7 @@ fn file() -> String {
 impl Owned {
     /// Founds three nodes, of which the first one writes.
     fn begin(seed: u64) -> Result<Self, Found> {
-        let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
+        let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
         let readers = cluster.nodes().into_iter().map(|node| (node, Reader::default())).collect();
@@ -419,11 +419,8 @@ fn an_append_whose_time_is_over_stays_in_the_file() {
 #[ignore = "CI tier"]
 fn slow_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let mut cluster = Cluster::new(
-            seed,
-            SimOptions::default(),
-            Shape { has_duties: true, snapshot_entries: 16, ..three() },
-        );
+        let mut cluster =
+            Cluster::new(seed, SimOptions::default(), Shape { snapshot_entries: 16, ..three() });
         cluster.working = false;
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
         let write = |cluster: &mut Cluster, node: u64, count: u32| {

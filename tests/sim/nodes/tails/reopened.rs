@@ -36,8 +36,7 @@ fn open(cluster: &mut Cluster, node: NodeId) -> Result<Log, Found> {
 /// Opens the log on the last node while a step of node 1's rotation stalls. The seed chooses the step. The opener's
 /// own promise takes `delay`.
 fn open_amid_rotation(seed: u64, nodes: u64, stall: Nanos, delay: Nanos) -> Result<(), Found> {
-    let cluster =
-        &mut Cluster::new(seed, SimOptions::default(), Shape { nodes, has_duties: true, ..three() });
+    let cluster = &mut Cluster::new(seed, SimOptions::default(), Shape { nodes, ..three() });
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(secs(1))?;

@@ -152,7 +152,7 @@ impl Run {
     }
 
     pub fn open_log(&mut self, node: NodeId) {
-        let Some((process, shard)) = self.handle(node, SHARD).filter(|_| self.is_upgraded) else { return };
+        let Some((process, shard)) = self.handle(node, SHARD) else { return };
         self.tell(format_args!("{process:?} opens the log"));
         // Some time-outs of a log's calls count real time, so they are out of reach here.
         let options = LogOptions::default().within(secs(1 + self.draw(5))).calls_within(secs(3600));
@@ -196,7 +196,7 @@ impl Run {
     }
 
     fn step_log_readers(&mut self) -> Result<(), Found> {
-        if let Some(from) = self.logs.follower.filter(|_| self.is_upgraded && self.draw(20) == 0)
+        if let Some(from) = self.logs.follower.filter(|_| self.draw(20) == 0)
             && let Some((process, shard)) = self.handle(self.any_member(SHARD), SHARD)
         {
             self.logs.follower = None;

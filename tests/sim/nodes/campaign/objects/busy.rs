@@ -28,10 +28,7 @@ impl Run {
         let mut paths = Vec::from_iter((0..KEYS).map(|key| format!("busy/{key}/x")));
         let first =
             || paths.iter().fold(Batch::new().put(LARGE, bytes.to_vec()), |all, path| all.put(path, "x"));
-        match self.commit_busy(&[], first)? {
-            Err(ChangeError::NeedsLevel { .. }) => return Ok(()),
-            put => put.map_err(|error| found("takes_writes", error.to_string()))?,
-        }
+        self.commit_busy(&[], first)?.map_err(|error| found("takes_writes", error.to_string()))?;
         self.cluster.go_on(secs(5))?;
         if holders.len() > 1 {
             let node = holders[self.choose(holders.len() as u64) as usize];

@@ -1,4 +1,4 @@
-//! Checks the rules of level 16 on the manifests themselves.
+//! Checks the rules of streamed puts on the manifests themselves.
 
 use std::collections::BTreeSet;
 
