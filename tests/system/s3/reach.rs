@@ -144,7 +144,8 @@ fn a_node_that_joins_serves_s3_unless_its_token_is_of_the_previous_secret() {
     let (_second, config) = join("second", port, &store.fleet.secret);
     assert!(config.contains("domain = \"s3.test\""), "{config}");
     store.fleet.wait("it has the bucket", |_| store.request(2, "GET /data").send(b"").status == 200);
-    store.done(1, &request_for(&store, 2), b"");
+    store.done(2, "PUT /data/a", b"");
+    store.done(1, "GET /data/a", b"");
     let (_third, config) = join("third", port + 3, &previous);
     assert!(!config.contains("[s3]") && !store.fleet.root.join("third/s3-keys.toml").exists());
 }
