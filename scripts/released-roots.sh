@@ -6,7 +6,7 @@
 #
 # Builds the commit, and tests/system/released/make*.rs with it. Needs git, cargo, and 127.0.0.0/8 on loopback. The
 # files of a release are written once and never change. So run this script for a new release only.
-# RELEASED_ONLY=SCENE writes one scene.
+# RELEASED_ONLY=SCENE writes one scene. scripts/released-cluster.py writes the scenes that need only the program.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 COMMIT LEVEL" >&2; exit 2; }
 cd "$(dirname "$0")/.."
