@@ -1,10 +1,9 @@
-//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
-//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, 14 is 473b00ed, 15 is 5f2e76a0, 16 is 871a7be5, and 17 is
-//! 24cb590d. Level 18 is from version 0.1.18, which has no commit on the main branch, and 19 is f0f0598d. Every root
-//! opens with all of its content, and its nodes continue from their last state.
+//! Opens data that the library has written at the levels of the releases: 1 is commit a1a352f, 8 is 74a73b1, 13 is
+//! a1e0b5a6, 15 is 5f2e76a0, and 19 is f0f0598d. Every root opens with all of its content, and its nodes continue from
+//! their last state. Those below level 19 are lifted.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,8 +13,8 @@ use ringway::admin::members::BootstrapError;
 use ringway::admin::offline::{RecoverRequest, recover_secured, verify_segments};
 use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::{
-    Durability, Engine, Event, EventCursor, EventKind, LogError, LogOptions, LogPosition, NewSegment, Shard,
-    TailError, TailOptions, Ticket, block_on,
+    Batch, Durability, Engine, Event, EventCursor, EventKind, LogOptions, NewSegment, Shard, TailOptions,
+    Ticket, block_on,
 };
 
 use super::make::{
@@ -24,75 +23,38 @@ use super::make::{
 };
 use super::unpacked::Unpacked;
 use crate::calls::ShortCalls;
-use crate::nodes::patient;
+use crate::nodes::{Appender, patient};
+use support::binary::files;
 use support::ports;
-use support::wait::{NEVER, PATIENCE, until};
+use support::wait::{PATIENCE, until};
 
 /// Levels of the roots in `ONE`.
-const LEVELS: [u32; 15] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19];
-const ONE: [&[u8]; 15] = [
+const LEVELS: [u32; 5] = [1, 8, 13, 15, 19];
+const ONE: [&[u8]; 5] = [
     include_bytes!("roots/1/one.roots"),
-    include_bytes!("roots/5/one.roots"),
-    include_bytes!("roots/6/one.roots"),
     include_bytes!("roots/8/one.roots"),
-    include_bytes!("roots/9/one.roots"),
-    include_bytes!("roots/10/one.roots"),
-    include_bytes!("roots/11/one.roots"),
-    include_bytes!("roots/12/one.roots"),
     include_bytes!("roots/13/one.roots"),
-    include_bytes!("roots/14/one.roots"),
     include_bytes!("roots/15/one.roots"),
-    include_bytes!("roots/16/one.roots"),
-    include_bytes!("roots/17/one.roots"),
-    include_bytes!("roots/18/one.roots"),
     include_bytes!("roots/19/one.roots"),
 ];
-const THREE: [&[u8]; 15] = [
+const THREE: [&[u8]; 5] = [
     include_bytes!("roots/1/three.roots"),
-    include_bytes!("roots/5/three.roots"),
-    include_bytes!("roots/6/three.roots"),
     include_bytes!("roots/8/three.roots"),
-    include_bytes!("roots/9/three.roots"),
-    include_bytes!("roots/10/three.roots"),
-    include_bytes!("roots/11/three.roots"),
-    include_bytes!("roots/12/three.roots"),
     include_bytes!("roots/13/three.roots"),
-    include_bytes!("roots/14/three.roots"),
     include_bytes!("roots/15/three.roots"),
-    include_bytes!("roots/16/three.roots"),
-    include_bytes!("roots/17/three.roots"),
-    include_bytes!("roots/18/three.roots"),
     include_bytes!("roots/19/three.roots"),
 ];
-const PULL: [&[u8]; 15] = [
+const PULL: [&[u8]; 5] = [
     include_bytes!("roots/1/pull.roots"),
-    include_bytes!("roots/5/pull.roots"),
-    include_bytes!("roots/6/pull.roots"),
     include_bytes!("roots/8/pull.roots"),
-    include_bytes!("roots/9/pull.roots"),
-    include_bytes!("roots/10/pull.roots"),
-    include_bytes!("roots/11/pull.roots"),
-    include_bytes!("roots/12/pull.roots"),
     include_bytes!("roots/13/pull.roots"),
-    include_bytes!("roots/14/pull.roots"),
     include_bytes!("roots/15/pull.roots"),
-    include_bytes!("roots/16/pull.roots"),
-    include_bytes!("roots/17/pull.roots"),
-    include_bytes!("roots/18/pull.roots"),
     include_bytes!("roots/19/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 12] = [
+const UNFLUSHED: [&[u8]; 4] = [
     include_bytes!("roots/8/unflushed.roots"),
-    include_bytes!("roots/9/unflushed.roots"),
-    include_bytes!("roots/10/unflushed.roots"),
-    include_bytes!("roots/11/unflushed.roots"),
-    include_bytes!("roots/12/unflushed.roots"),
     include_bytes!("roots/13/unflushed.roots"),
-    include_bytes!("roots/14/unflushed.roots"),
     include_bytes!("roots/15/unflushed.roots"),
-    include_bytes!("roots/16/unflushed.roots"),
-    include_bytes!("roots/17/unflushed.roots"),
-    include_bytes!("roots/18/unflushed.roots"),
     include_bytes!("roots/19/unflushed.roots"),
 ];
 
@@ -174,11 +136,7 @@ fn opens_whole(packed: &[u8], released: u32) {
     let names = fs::read_dir(node.join("shard-0000/raft")).expect("readable").flatten();
     assert!(names.into_iter().any(|name| name.file_name().to_string_lossy().starts_with("snapshot-")));
     // Nineteen files are in the manifest. Three were deleted just before the kill, which met their removal.
-    let unremoved = match released {
-        14 => 0,
-        15 => 2,
-        _ => 3,
-    };
+    let unremoved = if released == 15 { 2 } else { 3 };
     sound(&node, 0, 19 + unremoved);
     sound(&node, 1, 1);
     assert!(!node.join("shard-0000/segments/base/07").exists(), "its pin is all that there is");
@@ -189,9 +147,10 @@ fn opens_whole(packed: &[u8], released: u32) {
         Err(BootstrapError::AlreadyFounded)
     );
     engine.ready(PATIENCE).wait().expect("it finds its cluster");
-    let level = engine.admin().level().wait().expect("it runs");
-    assert!(level.level <= released, "a start leaves the way back to the old build open");
     ready(&engine);
+    let level = engine.admin().level().wait().expect("it runs");
+    let expected = if released == 19 { released } else { level.supported };
+    assert_eq!(level.level, expected, "only the last release has a way back");
     let shards = [0, 1].map(|number| shard(&engine, number));
     for (number, shard) in shards.iter().enumerate() {
         assert_eq!(manifest(shard), scene.noted(&format!("manifest-{number}")), "shard {number}");
@@ -289,21 +248,19 @@ fn has_unflushed(packed: &[u8]) {
     engines.into_iter().for_each(Engine::shut_down);
 }
 
-/// Raises the level of a stored cluster, and waits until its growing file has an entry.
-fn adopt(engines: &[Engine]) {
-    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
-    let first = shard(&engines[0], 0);
-    until("the file has an entry", || first.admin().catch_up_tail(GROWING, PATIENCE).wait().is_ok());
-    assert_eq!(first.admin().growing_files(PATIENCE).wait(), Ok(vec![GROWING.to_owned()]));
+/// Waits until the growing file has an entry.
+fn until_adopted(shard: &Shard) {
+    until("the file has an entry", || shard.admin().catch_up_tail(GROWING, PATIENCE).wait().is_ok());
+    assert_eq!(shard.admin().growing_files(PATIENCE).wait(), Ok(vec![GROWING.to_owned()]));
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
-    let scene = Unpacked::new(UNFLUSHED[1], 3);
+    let scene = Unpacked::new(UNFLUSHED[0], 3);
     let mut engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
-    adopt(&engines);
+    until_adopted(&shard(&engines[0], 0));
     engines.remove(0).shut_down();
     let next = shard(&engines[0], 0);
     next.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a majority");
@@ -311,55 +268,79 @@ fn slow_a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
     engines.into_iter().for_each(Engine::shut_down);
 }
 
+/// Opens the stored growing file at a node, doubles it, and seals it. Returns its content.
+fn continue_and_seal(engine: &Engine) -> Vec<u8> {
+    let all = content(GROWING, 40 * APPEND_BYTES);
+    let mut appender = Appender::with(&shard(engine, 0), GROWING, b"");
+    all.chunks(APPEND_BYTES).skip(20).for_each(|append| appender.append(append));
+    appender.tail.seal(NewSegment::at(GROWING), patient(Durability::LandedQuorum)).wait().expect("sealed");
+    all
+}
+
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
-    let scene = Unpacked::new(UNFLUSHED[1], 3);
+fn slow_another_node_goes_on_with_a_growing_file_that_it_opens_during_the_lift() {
+    let scene = Unpacked::new(UNFLUSHED[0], 3);
     let engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
-    let (second, all) = (shard(&engines[1], 0), content(GROWING, 40 * APPEND_BYTES));
-    let tail = second.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a majority");
-    assert_eq!(second.admin().growing_files(PATIENCE).wait(), Err(TailError::LevelTooLow));
-    let mut file = fs::File::options().append(true).open(second.directory().join(GROWING)).expect("opened");
-    for (count, append) in (1..).zip(all.chunks(APPEND_BYTES)).skip(20) {
-        file.write_all(append).expect("written");
-        tail.advance(count * APPEND_BYTES as u64);
-        if count == 30 {
-            adopt(&engines);
-        }
-        tail.wait_majority(PATIENCE).wait().expect("durable");
+    let all = continue_and_seal(&engines[1]);
+    for engine in &engines {
+        let path = shard(engine, 0).directory().join(GROWING);
+        until("the sealed file lands", || fs::read(&path).is_ok_and(|bytes| bytes == all));
     }
-    tail.seal(NewSegment::at(GROWING), patient(Durability::Landed(3))).wait().expect("sealed");
-    for engine in engines {
-        assert!(fs::read(shard(&engine, 0).directory().join(GROWING)).expect("landed") == all);
-        engine.shut_down();
+    engines.into_iter().for_each(Engine::shut_down);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_late_node_gives_up_its_copy_of_a_growing_file_that_was_sealed_or_deleted_meanwhile() {
+    for packed in UNFLUSHED {
+        [false, true].into_iter().for_each(|is_deleted| comes_late(packed, is_deleted));
     }
 }
 
+fn comes_late(packed: &[u8], is_deleted: bool) {
+    let scene = Unpacked::new(packed, 3);
+    let mut engines: Vec<_> = (1..=2).map(|node| open(config(scene.path(), node, 3))).collect();
+    let all = continue_and_seal(&engines[0]);
+    let first = shard(&engines[0], 0).within(PATIENCE);
+    if is_deleted {
+        first.commit(Batch::new().delete(GROWING)).wait().expect("a majority runs");
+    }
+    // A snapshot follows every 16 entries.
+    for number in 0..34 {
+        first.put(format!("later/{number}"), "later").wait().expect("a majority runs");
+    }
+
+    engines.push(open(config(scene.path(), 3, 3)));
+    ready(&engines[2]);
+    let late = shard(&engines[2], 0);
+    until("the late node has all files", || holds(&late, 35 + usize::from(!is_deleted)));
+    assert!(fs::read(late.directory().join(GROWING)).ok() == (!is_deleted).then_some(all));
+    let copies = scene.path().join("node-3/shard-0000/.ringway/tails");
+    let is_copy = |name: &String| name.rsplit('.').next() == Some("data");
+    until("its copy has gone", || !copies.exists() || !files(&copies).keys().any(is_copy));
+    assert_eq!(late.admin().growing_files(PATIENCE).wait(), Ok(Vec::new()));
+    engines.into_iter().for_each(Engine::shut_down);
+}
+
 #[test]
-fn a_log_is_refused_without_a_wait_until_the_level_is_raised() {
-    let scene = Unpacked::new(ONE[3], 1);
+fn a_call_that_the_old_level_lacks_waits_for_the_lift() {
+    let scene = Unpacked::new(ONE[0], 1);
     let engine = open(config(scene.path(), 1, 1));
-    let (first, options) = (shard(&engine, 0), LogOptions::default().within(NEVER).calls_within(NEVER));
-    assert_eq!(first.open_log("log", options).wait().err(), Some(LogError::LevelTooLow));
-    assert_eq!(block_on(first.follow_log("log", LogPosition::START).next(NEVER)), Err(LogError::LevelTooLow));
-    engine.admin().raise_level(PATIENCE).wait().expect("it is alone");
-    first
-        .open_log("log", options)
-        .wait()
-        .expect("the level is raised")
-        .append(b"one")
-        .wait()
-        .expect("it runs");
+    let options = LogOptions::default().within(PATIENCE).calls_within(PATIENCE);
+    let log = shard(&engine, 0).open_log("log", options).wait().expect("the node is lifted");
+    log.append(b"one").wait().expect("it runs");
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root() {
-    let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
+    let scene = Unpacked::new(UNFLUSHED[0], 3);
     let (at, all) = (|name: &str| scene.path().join(name), content(GROWING, 20 * APPEND_BYTES));
-    // Node 1 stays down, so the level stays.
+    // Node 1 stays down, so the file gets no entry.
     let engines = [2, 3].map(|node| open(config(scene.path(), node, 3)));
     until("a leader answers", || Backups::create(at("backups"), &engines[0], &Default::default()).is_ok());
     let backups = Backups::open(at("backups")).expect("made");
@@ -368,7 +349,7 @@ fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root()
     engines.into_iter().for_each(Engine::shut_down);
     drop(scene);
 
-    let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
+    let scene = Unpacked::new(UNFLUSHED[0], 3);
     fs::remove_dir_all(scene.path().join("node-2/shard-0000/.ringway/tails")).expect("removed");
     lose_unflushed(&scene.path().join("node-3/shard-0000"));
     let mut request = RecoverRequest::new(config(scene.path(), 2, 3));
@@ -381,7 +362,7 @@ fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root()
         Some(all.len() as u64)
     );
     let engine = open(config(scene.path(), 2, 3));
-    crate::nodes::Appender::with(&shard(&engine, 0), GROWING, b"");
+    Appender::with(&shard(&engine, 0), GROWING, b"");
     assert!(fs::read(shard(&engine, 0).directory().join(GROWING)).expect("opened") == all);
     engine.shut_down();
 }

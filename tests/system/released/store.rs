@@ -1,11 +1,10 @@
-//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 to 19 have stored.
+//! Opens the objects, the `Log`, the cuts, the trash and the backup that the releases have stored.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use ringway::admin::backup::{Backups, RestoreOptions};
-use ringway::admin::duties::DutyError;
 use ringway::testing::TestCluster;
 use ringway::{Engine, Log, LogError, LogPosition, Shard, ShardId, block_on};
 
@@ -70,53 +69,23 @@ fn objects_tokens_and_the_log_are_whole_on_every_node_and_go_on() {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_those_of_level_14_go_on_too_and_their_shard_can_get_buckets() {
-    let scene = Unpacked::new(include_bytes!("roots/14/store.roots"), 3);
-    let engines = objects_go_on(&scene);
-    let fixed = || engines[0].admin().fix_bucket_shards(Some(vec![ShardId(0)]), PATIENCE).wait();
-    assert_eq!(fixed(), Err(DutyError::LevelTooLow));
-    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
-    assert_eq!(fixed(), Ok(vec![ShardId(0)]));
-}
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_those_of_level_15_go_on_too_and_stream_their_puts_once_the_level_has_risen() {
+fn slow_those_of_level_15_go_on_too_and_stream_their_puts() {
     let scene = Unpacked::new(include_bytes!("roots/15/store.roots"), 3);
     let engines = objects_go_on(&scene);
+    let bytes = content("streamed", 100_000);
     let writer = shard(&engines[0], 0).within(PATIENCE);
     let drafts = scene.path().join("node-1/shard-0000/.ringway/drafts");
-    let bytes = content("streamed", 100_000);
-    writer.put("hidden", bytes.clone()).wait().expect("a majority runs");
-    assert!(!drafts.exists());
-    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
     until("a put has a draft", || writer.put("streamed", bytes.clone()).wait().is_ok() && drafts.exists());
-    for path in ["hidden", "streamed"] {
-        let found = shard(&engines[1], 0).get(path).wait().expect("it is listed");
-        assert!(found.read(..).wait().expect("readable") == bytes);
-    }
+    let found = shard(&engines[1], 0).within(PATIENCE).get("streamed").wait().expect("it is listed");
+    assert!(found.read(..).wait().expect("readable") == bytes);
 }
 
+/// No release has level 16. Its build, 871a7be5, has left the only stored manifest with a snapshot of version 6.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_those_of_level_16_go_on_too() {
     objects_go_on(&Unpacked::new(include_bytes!("roots/16/store.roots"), 3));
-}
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_those_of_level_17_go_on_too() {
-    objects_go_on(&Unpacked::new(include_bytes!("roots/17/store.roots"), 3));
-}
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_those_of_level_18_go_on_too() {
-    objects_go_on(&Unpacked::new(include_bytes!("roots/18/store.roots"), 3));
 }
 
 #[cfg(feature = "all-tests")]
@@ -188,24 +157,4 @@ fn backup_is_restored(scene: &Unpacked) {
     backups.restore(nodes.engine(1), &options).expect("restored");
     has_objects(&nodes.shard(2));
     has_records(scene, &nodes.shard(2), RECORDS);
-}
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_deletions_that_level_13_holds_become_a_kept_cut_that_only_an_operator_ends() {
-    let scene = scene();
-    let (dir, _daemons) = (scene.path(), daemons(scene.path()));
-    succeeds(dir, &["cuts", "wait", "--shard", "1"]);
-    fs::rename(directory(dir, 1).join("data"), dir.join("away")).expect("moved");
-    succeeds(dir, &["cuts", "wait", "--shard", "1"]);
-    let hidden = || fs::read_dir(directory(dir, 2).join(".ringway-cuts")).expect("there").flatten();
-    let is_kept = || hidden().any(|entry| entry.file_name().to_string_lossy().starts_with("held-"));
-    assert!(directory(dir, 2).join("data/large").exists() && !is_kept());
-    succeeds(dir, &["members", "raise-level"]);
-    until("the replicas follow the deletion", || is_kept() && !directory(dir, 2).join("data").exists());
-    succeeds(dir, &["deletions", "discard", "--shard", "1"]);
-    until("the files are back", || {
-        !is_kept() && (1..=3).all(|node| is_engines(&directory(dir, node), COMMITS))
-    });
 }

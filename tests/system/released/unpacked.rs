@@ -11,12 +11,17 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use super::archive::{Inodes, unpack};
 use support::ports;
-use support::wait::until_some;
+use support::wait::NEVER;
+
+/// Number of nodes in the largest scene.
+const NODES_MAX: u8 = 5;
 
 /// Scene on this disk. Its nodes have fixed addresses, so only one test on this machine may run it at a time.
 pub struct Unpacked {
@@ -35,8 +40,9 @@ impl Unpacked {
     /// Unpacks a scene with its old inode numbers, as in a copy.
     pub fn copied(packed: &[u8], network: u8) -> (Self, Inodes) {
         let own = SocketAddr::from(([127, 82, network, 100], 7400));
-        let turn = until_some("the scene's addresses are free", || TcpListener::bind(own).ok());
-        (1..=network).for_each(|node| ports::until_free(SocketAddr::from(([127, 82, network, node], 7400))));
+        let turn = take_turn(own);
+        let nodes = 1..=network.min(NODES_MAX);
+        nodes.for_each(|node| ports::until_free(SocketAddr::from(([127, 82, network, node], 7400))));
         let dir = tempfile::tempdir().expect("a folder");
         let inodes = unpack(packed, dir.path());
         (Self { dir, _turn: turn }, inodes)
@@ -49,6 +55,18 @@ impl Unpacked {
     /// Returns a value that the released build has stored beside its data.
     pub fn noted(&self, name: &str) -> String {
         fs::read_to_string(self.path().join(name)).expect("noted")
+    }
+}
+
+/// Waits until this test has an address. Many tests may be before it, and each of them detects its own hang.
+fn take_turn(address: SocketAddr) -> TcpListener {
+    let began = Instant::now();
+    loop {
+        match TcpListener::bind(address) {
+            Ok(turn) => return turn,
+            Err(error) => assert!(began.elapsed() < NEVER, "{address}: {error}"),
+        }
+        thread::sleep(Duration::from_millis(20));
     }
 }
 
