@@ -8,7 +8,7 @@
 #
 # --long lasts 20 minutes, with five nodes, eight cores and slow links. Only this form needs root.
 # --restarts and --minutes say how long the steps go on at least. --steps names those of each round.
-# --binary rehearses another program than this build. --older names a program from which the nodes are upgraded first.
+# --binary rehearses another program than this build. --older names that of the last release, which runs first.
 # Relative paths begin at the project's root.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -25,8 +25,6 @@ use support::chance::Chance;
 pub const TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of attempts at a change whose outcome stays unknown.
 pub const ATTEMPTS: u32 = 3;
-/// Level from which a shard takes tokens, and recognises repeated changes.
-const TOKEN_LEVEL: u32 = 9;
 /// Number of registers that the clients share at a time.
 const KEYS: usize = 3;
 /// Number of small files that a client sometimes registers at once. They share entries of the log, and flushes.
@@ -147,25 +145,17 @@ impl Client<'_> {
         let conditions = || old.iter().map(Condition::registered);
         let deletions = || old.iter().map(|old| Change::delete(old, "swapped"));
         let changes = || [Change::register(&*new)].into_iter().chain(deletions());
-        let has_receipts = self.node.has_receipts.load(Relaxed);
-        let takes_tokens =
-            || self.node.engine.admin().level().wait().is_ok_and(|now| now.level >= TOKEN_LEVEL);
-        let has_token = if has_receipts { self.chance.below(2) == 0 } else { takes_tokens() };
+        let has_token = self.chance.below(2) == 0;
         for attempt in 1..=ATTEMPTS {
             let answer = match has_token {
                 true => shard.apply_once(&new, conditions(), changes(), options).wait(),
                 false => shard.apply_if(conditions(), changes(), options).wait(),
             };
             match answer.or_else(ChangeError::into_committed) {
-                Ok(done) => {
-                    self.node.has_receipts.fetch_or(has_token, Relaxed);
-                    return Some(Some(done));
-                }
+                Ok(done) => return Some(Some(done)),
                 Err(ChangeError::ConditionFailed { .. }) => return Some(None),
-                // The node has not learned the level yet.
-                Err(ChangeError::LevelTooLow) => return None,
                 // A change without a token or a condition leaves no receipt. Its repetition could undo a deletion.
-                Err(error) if error.is_retryable() && !has_token && (!has_receipts || old.is_none()) => {
+                Err(error) if error.is_retryable() && !has_token && old.is_none() => {
                     return None;
                 }
                 Err(error) if error.is_retryable() => {}
@@ -241,7 +231,7 @@ pub fn use_log(node: &Node) {
                 Err(error @ (LogError::Damaged { .. } | LogError::Position { .. })) => {
                     tell(&Note::Wrong(format!("the log does not open: {error}")));
                 }
-                Ok(()) | Err(LogError::LevelTooLow) => {}
+                Ok(()) => {}
                 Err(error) => tracing::info!(%error, "this node does not write the log"),
             }
         }

@@ -17,8 +17,8 @@ use crate::network::{Network, address};
 use crate::notes::{CLUSTER, NODES, Order, SNAPSHOT_ENTRIES, now};
 use crate::{Options, Part, copies};
 
-/// Level at which this build acts as an older one, if the run has no older program.
-const OLDER_LEVEL: &str = "8";
+/// Level at which this build acts as the last release, if the run does not have that program.
+const OLDER_LEVEL: &str = "19";
 /// Admin address of the program `ringway`, in the namespace of its node.
 const ADMIN: &str = "127.0.0.1:7401";
 

@@ -20,8 +20,6 @@ pub const ACCESS_KEY: (&str, &str) = ("proof", "secret of the proof");
 pub const SUCCEEDED: &str = "S3 calls succeeded";
 pub const DURING_FAULT: &str = "S3 calls sent or open during a fault";
 pub const UNKNOWN: &str = "S3 calls with an unknown outcome";
-/// Kind of call that an older program refuses.
-pub const BEGUN_WITH_CONDITION: &str = "upload begun with a condition";
 
 /// Request that may go to any node.
 #[derive(Clone, Default)]
@@ -116,14 +114,12 @@ impl<'a> Endpoints<'a> {
                 let outcome = match (reply.status, reply.all("Code").concat().as_str()) {
                     (412, _) => Outcome::Refused,
                     (404, "NoSuchKey") => Outcome::Absent,
-                    // An upload from below level 16 ends with the process of its node.
                     (404, code @ "NoSuchUpload") => Outcome::Declined(code.to_owned()),
                     (404 | 409, code @ ("NoSuchBucket" | "BucketNotEmpty"))
                         if message.is_bucket_temporary =>
                     {
                         Outcome::Declined(code.to_owned())
                     }
-                    (501, code) if kind == BEGUN_WITH_CONDITION => Outcome::Declined(code.to_owned()),
                     (400, "RequestTimeout") | (409 | 503, _) => Outcome::Nothing,
                     (500, _) => Outcome::Unknown,
                     _ => {

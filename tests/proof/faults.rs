@@ -68,7 +68,7 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
 /// Runs a cluster of the program `ringway` through the same kinds of fault, under clients of S3.
 pub fn run_s3(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance) {
     let mut cluster = Cluster::found(Part::S3, options, dir, history);
-    // S3 needs the newest level, so the whole upgrade comes first.
+    // The rehearsal upgrades nodes under clients of S3. Here the whole upgrade comes first.
     for node in NODES.into_iter().rev() {
         cluster.upgrade(node);
         cluster.wait_for_daemon(node);
@@ -123,7 +123,7 @@ impl Run<'_> {
                 self.cluster.upgrade(node);
                 self.history.lock().event("nodes upgraded", &[node]);
             }
-            None => self.cluster.obey(1, Order::RaiseLevel { may_stay: self.options.older.is_some() }),
+            None => self.cluster.obey(1, Order::RaiseLevel),
         }
     }
 

@@ -40,10 +40,8 @@ pub struct History {
     pub applied_at: BTreeMap<usize, u64>,
     /// Time of the latest heal, or `u64::MAX` while a fault is in force.
     pub healed_at: u64,
-    /// Time until which nodes of an older program may have answered.
+    /// Time until which nodes of the last release may have answered.
     pub older_until: u64,
-    /// Time at which the rehearsal has last ended a node, or `u64::MAX` while one stops.
-    pub ended_at: u64,
     /// Backups and listings that the driver has not checked yet.
     pub copies: Vec<Note>,
     pub orders_done: u64,
@@ -67,7 +65,6 @@ impl Shared {
             applied_at: BTreeMap::new(),
             healed_at: 0,
             older_until: 0,
-            ended_at: 0,
             copies: Vec::new(),
             orders_done: 0,
             findings: BTreeMap::new(),

@@ -64,7 +64,7 @@ struct Options {
     /// Number of runs of each command that moves files, on each file system.
     pulls: u64,
     seed: u64,
-    /// Program of an older release, with which the cluster begins.
+    /// Program of the last release, with which the cluster begins.
     older: Option<PathBuf>,
     /// Fault of the product that the run has to find.
     broken: Option<String>,

@@ -36,8 +36,6 @@ pub struct Node {
     /// Whether the node's file system has a journal.
     pub has_journal: bool,
     pub is_stopping: AtomicBool,
-    /// Whether the shard has taken a token, and so recognises repeated changes.
-    pub has_receipts: AtomicBool,
     /// Counter of ids. It begins at the time of the start, above the ids of earlier processes.
     ids: AtomicU64,
 }
@@ -60,7 +58,6 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
         engine,
         has_journal,
         is_stopping: AtomicBool::new(false),
-        has_receipts: AtomicBool::new(false),
         ids: AtomicU64::new(now() / 1000),
     };
     thread::scope(|scope| {
@@ -72,7 +69,7 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
             let order = serde_json::from_str(&line.expect("a pipe")).expect("an order");
             match order {
                 Order::Found => node.engine.admin().bootstrap_within(PATIENCE).wait().expect("the founding"),
-                Order::RaiseLevel { may_stay } => raise_level(&node.engine, may_stay),
+                Order::RaiseLevel => raise_level(&node.engine),
                 Order::Backup => {
                     clients.push(scope.spawn(|| back_up(&node.engine, dir)));
                     continue;
@@ -120,13 +117,9 @@ fn open(number: usize, dir: &Path) -> Engine {
     builder.open().unwrap_or_else(|error| panic!("the node does not open: {error}"))
 }
 
-fn raise_level(engine: &Engine, may_stay: bool) {
+fn raise_level(engine: &Engine) {
     let before = engine.admin().level().wait().expect("the node runs");
-    assert!(
-        may_stay || before.level < before.supported,
-        "nothing was upgraded: the cluster has level {}",
-        before.level
-    );
+    assert!(before.level < before.supported, "nothing was upgraded: the cluster has level {}", before.level);
     until("the level is raised", || {
         engine.admin().raise_level(Duration::from_secs(5)).wait() == Ok(before.supported)
     });

@@ -27,10 +27,7 @@ pub const EMPTY: u64 = SIZED;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Order {
     Found,
-    /// Raises the level. After an older program it may be the highest one already.
-    RaiseLevel {
-        may_stay: bool,
-    },
+    RaiseLevel,
     /// Makes a backup. This order alone gets no `Note::Done`.
     Backup,
     StopClients,

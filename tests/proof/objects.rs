@@ -6,7 +6,6 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering::Relaxed;
 
-use ringway::cluster::Level;
 use ringway::{
     Batch, ChangeError, Committed, Condition, Content, LocateError, SegmentId, SegmentInfo, Shard,
 };
@@ -26,15 +25,14 @@ const LABEL: &str = "value";
 /// Value of a register, and the id of its object. A register without an object has the value 0.
 type Seen = (u64, Option<SegmentId>);
 
-struct Client<'a> {
-    node: &'a Node,
+struct Client {
     shard: Shard,
     chance: Chance,
 }
 
 /// Calls objects until the node stops.
 pub fn use_objects(node: &Node) {
-    let mut client = Client { node, shard: node.shard.within(TIMEOUT), chance: Chance(node.new_id()) };
+    let mut client = Client { shard: node.shard.within(TIMEOUT), chance: Chance(node.new_id()) };
     let mut known = [(0, Seen::default()); KEYS];
     while !node.is_stopping.load(Relaxed) {
         client.chance.sleep(30);
@@ -67,7 +65,7 @@ fn saw(key: u64, began: u64, info: Option<&SegmentInfo>) -> Seen {
 }
 
 // Each call returns the value that it has learned.
-impl Client<'_> {
+impl Client {
     fn swap(&mut self, key: u64, last: Seen, to: u64) -> Option<Seen> {
         let (from, id) = last;
         let (path, spare, way) = (object_path(key), spare_path(to), self.chance.below(4));
@@ -118,16 +116,11 @@ impl Client<'_> {
         token: Option<&str>,
         batch: impl Fn() -> Result<Batch, ChangeError>,
     ) -> Option<Option<Committed>> {
-        let has_level =
-            self.node.engine.admin().level().wait().is_ok_and(|now| now.level >= Level::OBJECTS.0);
         for _ in 0..if token.is_some() { ATTEMPTS } else { 1 } {
             let batch = batch().map(|batch| token.into_iter().fold(batch, Batch::once));
             match batch.and_then(|batch| self.shard.commit(batch).wait()) {
                 Ok(done) => return Some(Some(done)),
                 Err(ChangeError::ConditionFailed { .. }) => return Some(None),
-                Err(ChangeError::NeedsLevel { .. }) if !has_level => {
-                    count("objects: calls refused below their level")
-                }
                 Err(error) if error.is_retryable() => {}
                 Err(error) => tell(&Note::Wrong(format!("a batch of objects is refused: {error}"))),
             }

@@ -17,9 +17,7 @@ use support::s3::hex;
 
 use crate::balancer::Balancer;
 use crate::clients::KEY_NANOS;
-use crate::endpoints::{
-    BEGUN_WITH_CONDITION, DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted,
-};
+use crate::endpoints::{DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted};
 use crate::history::{Evidence, History};
 use crate::notes::{PART_BYTES, Swap, TWO_PARTS, file_bytes, now, object, object_path, sized};
 use support::chance::Chance;
@@ -34,6 +32,8 @@ const KEYS: [u64; 3] = [0, 7, 14];
 const FIRST_KEY: u64 = 4_000_000_000_000_000_000;
 /// Size above which an endpoint streams a body, and cannot repeat its request.
 const STREAMED_BYTES: usize = 512 << 10;
+/// Kind of call that only some clients make.
+const BEGUN_WITH_CONDITION: &str = "upload begun with a condition";
 /// Kinds of call that have to succeed in each run.
 pub const KINDS: [&str; 11] = [
     "put",
@@ -70,8 +70,6 @@ pub struct Client<'a> {
     doubts: Vec<u64>,
     /// Whether the outcome of the latest call is `Outcome::Declined`.
     was_declined: bool,
-    /// Whether the cluster commits no attempt after its call has succeeded.
-    orders_attempts: bool,
 }
 
 impl Version {
@@ -95,21 +93,12 @@ impl<'a> Client<'a> {
     pub fn new(endpoints: &'a Endpoints<'a>, number: u64, seed: u64) -> Self {
         let node = 1 + number as usize % endpoints.addresses.len();
         let chance = Chance(seed.wrapping_mul(10).wrapping_add(number));
-        Self {
-            endpoints,
-            balancer: None,
-            chance,
-            node,
-            id: number,
-            doubts: Vec::new(),
-            was_declined: false,
-            orders_attempts: false,
-        }
+        Self { endpoints, balancer: None, chance, node, id: number, doubts: Vec::new(), was_declined: false }
     }
 
     /// Returns a client that goes to ready nodes only, and repeats its calls.
-    pub fn behind(self, balancer: &'a Balancer, orders_attempts: bool) -> Self {
-        Self { balancer: Some(balancer), orders_attempts, ..self }
+    pub fn behind(self, balancer: &'a Balancer) -> Self {
+        Self { balancer: Some(balancer), ..self }
     }
 
     /// Returns whether the bucket exists now.
@@ -204,30 +193,16 @@ impl Client<'_> {
             begin.headers.push((header, text));
             BEGUN_WITH_CONDITION.clone_into(&mut begin.kind);
         }
-        let done = loop {
-            let began = now();
-            let Outcome::Done(begun) = self.send(&begin) else { break None };
+        let mut done = None;
+        if let Outcome::Done(begun) = self.send(&begin) {
             let id = begun.all("UploadId").concat();
-            let done = self.complete(key, expected, value, &id, has_condition);
-            if done.is_some() {
-                break done;
-            }
-            // The mark before the node tells that the shard keeps the upload.
-            if self.was_declined && id.contains("-r") {
-                break self.wrong(&begin, &format!("the upload {id} is gone"));
-            }
-            if self.balancer.is_none() || !self.was_declined {
+            done = self.complete(key, expected, value, &id, has_condition);
+            if done.is_none() && self.was_declined {
+                self.wrong(&begin, &format!("the upload {id} is gone"));
+            } else if done.is_none() {
                 self.abort(&target, &id);
-                break None;
             }
-            if self.endpoints.history.lock().ended_at < began {
-                break self.wrong(&begin, &format!("the upload {id} is gone, although no node has ended"));
-            }
-            self.endpoints
-                .history
-                .lock()
-                .count("uploads from below level 16 begun again after the end of a node", 1);
-        };
+        }
         uploads.lock().expect("no client panics with the lock").remove(&(self.id % 10));
         done
     }
@@ -295,7 +270,7 @@ impl Client<'_> {
         self.doubts.iter().for_each(|began| self.note(key, *began, doubt));
         let op = match (&outcome, from) {
             (Outcome::Done(_), None) => Op::Write { to, is_certain: true },
-            // An older node also lets the conditional deletion of an absent key succeed.
+            // The last release also lets the conditional deletion of an absent key succeed.
             (Outcome::Done(_), Some(_)) if to == 0 && began < self.endpoints.history.lock().older_until => {
                 doubt
             }

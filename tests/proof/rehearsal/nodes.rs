@@ -15,7 +15,6 @@ use super::options::{COPIES, Options};
 use crate::balancer::readiness;
 use crate::history::Shared;
 use crate::host::{run, tool};
-use crate::notes::now;
 use crate::{disk, network};
 
 /// Time after which a wait counts as a hang. A failing call or drain ends earlier, and tells more.
@@ -97,7 +96,6 @@ impl<'a> Nodes<'a> {
     /// Sends a signal to these nodes at one moment, and waits for their ends. Only SIGKILL excuses a failure.
     pub fn end(&mut self, nodes: &[usize], signal: i32) -> Done {
         self.check()?;
-        self.history.lock().ended_at = u64::MAX;
         nodes.iter().for_each(|node| self.signal(*node, signal));
         let processes = Vec::from_iter(nodes.iter().filter_map(|node| self.all[node - 1].process.take()));
         for (node, process) in nodes.iter().zip(processes) {
@@ -106,7 +104,6 @@ impl<'a> Nodes<'a> {
                 return Err(format!("node {node} has stopped with {status}"));
             }
         }
-        self.history.lock().ended_at = now();
         Ok(())
     }
 

@@ -8,7 +8,6 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use ringway::cluster::Level;
 use support::chance::Chance;
 use support::wait::SetOnDrop;
 
@@ -54,11 +53,9 @@ fn rehearse(options: &Options) -> ExitCode {
     let mut nodes = Nodes::found(options, &dir, &history);
     let mut key = nodes.access_key();
     let mut removed = None;
-    if level(options) >= Level::TEAMS {
-        stage(&mut nodes, &history, |nodes| {
-            teams::make_keys(nodes).map(|made| (key, removed) = (made.0, Some(made.1)))
-        });
-    }
+    stage(&mut nodes, &history, |nodes| {
+        teams::make_keys(nodes).map(|made| (key, removed) = (made.0, Some(made.1)))
+    });
     let [id, secret] = &key;
     let addresses = options.nodes().into_iter().map(|node| nodes.endpoint(node)).collect();
     let endpoints = Endpoints::new(&history, addresses, (id, secret), options.buckets());
@@ -68,9 +65,7 @@ fn rehearse(options: &Options) -> ExitCode {
         nodes.until_healthy()?;
         for bucket in &endpoints.buckets {
             nodes.until("a bucket is made", || own.create_bucket(bucket))?;
-            if removed.is_some() {
-                teams::limit(nodes, bucket, &key)?;
-            }
+            teams::limit(nodes, bucket, &key)?;
         }
         Ok(())
     });
@@ -108,20 +103,13 @@ fn stage(nodes: &mut Nodes<'_>, history: &Shared, work: impl FnOnce(&mut Nodes<'
     nodes.kill_all();
 }
 
-/// Returns the level that the cluster is known to have from its founding on.
-fn level(options: &Options) -> Level {
-    let chosen = std::env::var("RINGWAY_LEVEL").ok().and_then(|level| level.parse().ok());
-    if options.older.is_some() { Level::BUCKETS } else { chosen.map_or(Level::BUILD, Level) }
-}
-
 /// Lets the clients work during all steps.
 fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>, removed: Option<&Key>) {
     let history = endpoints.history;
     let balancer = &Balancer::default();
     let is_stopping = &AtomicBool::new(false);
     let have_stopped = &AtomicBool::new(false);
-    let orders_attempts = level(options) >= Level::STREAMS;
-    let client = |number| Client::new(endpoints, number, options.seed).behind(balancer, orders_attempts);
+    let client = |number| Client::new(endpoints, number, options.seed).behind(balancer);
     thread::scope(|probes| {
         let _stop = SetOnDrop(have_stopped);
         for (node, address) in (1..).zip(&endpoints.addresses) {
@@ -144,8 +132,7 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>, rem
             clients.spawn(move || client(CLIENTS + 1).keep_house(is_stopping));
             let chance = Chance(options.seed);
             stage(nodes, history, |nodes| {
-                let has_past = level(options) >= Level::DATED;
-                let restores = has_past.then(|| Restores::begin(nodes, client(CLIENTS + 3))).transpose()?;
+                let restores = Restores::begin(nodes, client(CLIENTS + 3))?;
                 Steps { nodes, options, history, large, restores, chance, began: Instant::now() }.run()
             });
         });

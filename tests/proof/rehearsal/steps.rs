@@ -37,7 +37,7 @@ pub enum Step {
     Drain,
     /// Kills a node, and starts it without its root.
     Wipe,
-    /// Drains a node of the older program, and starts it with the program under test.
+    /// Drains a node of the last release, and starts it with the program under test.
     Upgrade,
 }
 
@@ -63,8 +63,7 @@ pub struct Steps<'a, 'b> {
     pub history: &'a Shared,
     /// Orders for the client of large objects.
     pub large: SyncSender<()>,
-    /// Operator of restores, if the cluster has their level.
-    pub restores: Option<Restores<'a>>,
+    pub restores: Restores<'a>,
     pub chance: Chance,
     pub began: Instant,
 }
@@ -77,6 +76,7 @@ impl Steps<'_, '_> {
         if self.options.older.is_some() {
             all.iter().try_for_each(|node| self.take(Step::Upgrade, *node))?;
             self.history.lock().older_until = now();
+            self.nodes.insist(all[0], "members raise-level")?;
         }
         let mut round = self.options.round.clone();
         for step in round.drain(..) {
@@ -112,7 +112,7 @@ impl Steps<'_, '_> {
             self.nodes.until_healthy()?;
         }
         let nodes = if step == Step::KillAll { self.options.nodes() } else { vec![node] };
-        let past = self.restores.as_mut().map(Restores::spoil).transpose()?;
+        let past = self.restores.spoil()?;
         self.tell(&format!("{} {nodes:?}", step.name()));
         let mut history = self.history.lock();
         history.event(&format!("steps: {}", step.name()), &nodes);
@@ -121,10 +121,8 @@ impl Steps<'_, '_> {
         self.disturb(step, node)?;
         nodes.iter().try_for_each(|node| self.nodes.until_readiness(*node, 200))?;
         self.history.lock().healed_at = now();
-        if let Some((restores, past)) = self.restores.as_mut().zip(past) {
-            restores.restore(self.nodes, node, &past)?;
-            self.history.lock().count("buckets restored to the second before a step", 1);
-        }
+        self.restores.restore(self.nodes, node, &past)?;
+        self.history.lock().count("buckets restored to the second before a step", 1);
         self.work(None)
     }
 
@@ -157,10 +155,7 @@ impl Steps<'_, '_> {
                     self.work(None)?;
                 }
                 self.nodes.command(node, "drain --within 120")?;
-                // A drained node of an older program may stay ready.
-                if step == Step::Drain {
-                    self.nodes.until_readiness(node, 503)?;
-                }
+                self.nodes.until_readiness(node, 503)?;
                 self.do_without(node, libc::SIGTERM)?;
                 if step == Step::Upgrade {
                     self.nodes.install(node);

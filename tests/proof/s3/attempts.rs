@@ -45,7 +45,7 @@ impl Client<'_> {
 
     /// Returns whether no attempt of the latest call can commit any more.
     pub(super) fn has_ended_attempts(&self, outcome: &Outcome) -> bool {
-        self.doubts.is_empty() || (self.orders_attempts && matches!(outcome, Outcome::Done(_)))
+        self.doubts.is_empty() || (self.balancer.is_some() && matches!(outcome, Outcome::Done(_)))
     }
 
     pub(super) fn change_node(&mut self) {
