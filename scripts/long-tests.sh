@@ -6,9 +6,10 @@
 #   scripts/long-tests.sh --list       the parts, each with the outcome and the commit of its last run
 #
 # A part that fails does not stop the others. The outcomes are kept in target/long-tests, and a run of all parts
-# forgets the earlier ones. FIRST_SEED and SEEDS choose fresh seeds. RELEASED names the binary from which the part
-# `upgrade` begins, instead of a build of the first release with S3. As root on Debian, the script installs the tools,
-# the engines and the clients for the parts that need them. Run one part at a time, because they share these packages.
+# forgets the earlier ones. FIRST_SEED and SEEDS choose fresh seeds. For the part `upgrade`, RELEASED names a binary of
+# the last release, and RELEASED_EARLIER one of an earlier release; otherwise they are built. As root on Debian, the
+# script installs the tools, the engines and the clients for the parts that need them. Run one part at a time, because
+# they share these packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
@@ -32,7 +33,7 @@ slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; t
 cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
 s3                twenty clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes; a fuzzer
 proxies           the recipes for nginx, HAProxy and Caddy; uploads and copies of more than 30 s; the move from MinIO
-upgrade           clusters of an older binary are upgraded under registrations, power cuts and clients of S3; needs root
+upgrade           the last release is upgraded under registrations, power cuts and S3; an earlier one is lifted; needs root
 package           the Debian package in a new Debian and under systemd; the pods of the manifest; needs root
 aarch64           the digests on aarch64, in qemu'
 outcomes=${CARGO_TARGET_DIR:-target}/long-tests
@@ -127,10 +128,11 @@ run_part() {
             ;;
         upgrade)
             # The first script builds the older binary.
-            local older=${RELEASED:-target/released-5f2e76a0/release/ringway}
-            each scripts/upgrade.sh --from 5f2e76a0 --rounds 3
+            local older=${RELEASED:-target/released-f0f0598d/release/ringway}
+            each scripts/upgrade.sh --from f0f0598d --rounds 3
             each scripts/prove.sh --older "$older" --pulls 0 --calls 20000 --faults 40 --power-cuts 10
             each scripts/rehearse.sh --older "$older"
+            each env RELEASED="${RELEASED_EARLIER-}" scripts/upgrade.sh --from 5f2e76a0
             ;;
         package)
             each install_debian debootstrap prometheus python3-yaml

@@ -1,19 +1,21 @@
 #!/bin/bash
-# Replaces the nodes of a released cluster one by one with nodes of this build, during registrations.
+# Upgrades a released cluster to this build, during registrations.
 #
-#   scripts/upgrade.sh [--from a1a352f] [--rounds 1] [--seed N] [--dir DIR]
+#   scripts/upgrade.sh [--from f0f0598d] [--rounds 1] [--seed N] [--dir DIR]
 #
-# First each build pulls a directory from the other one's `serve`.
+# The script builds the older commit from git, or takes the binary that RELEASED names. Each round has three nodes. A
+# node that does not stop within 10 seconds is killed. At the end every acknowledged file must exist on every node with
+# the same content, and the older build must refuse the nodes' roots.
 #
-# The script builds the older commit from git, or takes the binary that RELEASED names. In each round, three nodes of
-# the older build are replaced in a random order. The first of them goes back to the older build once. One node is
-# killed at a random moment after its start. A node that does not stop within 10 seconds is killed, too.
+# From the last release, each build first pulls a directory from the other one's `serve`. The nodes are then replaced
+# one by one, in a random order. The first of them goes back to the older build once. One node is killed at a random
+# moment after its start. The level cannot be raised while a node of the older build runs, and is raised afterwards. No
+# registration may take longer than 2 seconds to commit.
 #
-# While a node of the older build runs, the level of the cluster cannot be raised. Later it is raised, and the older
-# build refuses the nodes' roots. At the end every acknowledged file must exist on every node with the same content, and
-# no registration may have taken longer than 2 seconds to commit.
+# From an earlier release, the first replaced node must wait and leave its root unchanged. All nodes are then stopped,
+# and two of them are lifted. They must refuse the third one until it has this build, too.
 set -euo pipefail
-from=a1a352f rounds=1 seed=$$ base=$(mktemp -d) nodes=3 most_millis=2000
+from=f0f0598d rounds=1 seed=$$ base=$(mktemp -d) nodes=3 most_millis=2000
 while [ $# -gt 0 ]; do
     case $1 in
         --from) from=$2 ;; --rounds) rounds=$2 ;; --seed) seed=$2 ;; --dir) base=$2/upgrade.$$; mkdir -p "$base" ;;
@@ -31,9 +33,6 @@ if [ ! -x "$released" ]; then
     (cd "$sources" && CARGO_TARGET_DIR=${released%/release/ringway} cargo build --release --quiet)
     rm -rf "$sources"
 fi
-# This build's commands send tokens that end, and the first releases refuse these.
-client=$ringway
-"$released" token --help >/dev/null 2>&1 || client=$released
 load=''
 end() {
     [ -z "$load" ] || kill "$load" 2>/dev/null || true
@@ -42,11 +41,11 @@ end() {
 trap end EXIT
 
 millis() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
-# Registers one file after another. If a node does not take a registration, the next node gets it.
+# load BINARY PREFIX: registers one file after another. If a node does not take a registration, the next node gets it.
 load() {
-    local round=0 node begun took name
+    local client=$1 round=0 node begun took name
     while true; do
-        round=$((round + 1)) name=load/$round begun=$(millis) node=$((RANDOM % nodes + 1))
+        round=$((round + 1)) name=load/$2-$round begun=$(millis) node=$((RANDOM % nodes + 1))
         make_file "$node" "$name"
         # Only a node that has the file can register it, so the file is copied to that node.
         until "$client" register --durability committed --timeout 1 --endpoint "${admin[$node]}" \
@@ -61,6 +60,14 @@ load() {
         echo "$name" >>"$dir/acknowledged"
         echo "$took" >>"$dir/waits"
     done
+}
+begin_load() {
+    load "$@" &
+    load=$!
+    pause 1
+}
+end_load() {
+    kill "$load"; wait "$load" 2>/dev/null || true; load=''
 }
 # stop NODE: stops a node as a service manager does.
 stop() {
@@ -108,10 +115,79 @@ pull_from() {
     kill "$server"; wait "$server" 2>/dev/null || true
     diff -r --exclude=.ringway "$served" "$base/pulled" || fail "$2 pulled something else from $1"
 }
-"$ringway" secret new "$base/secret" >/dev/null
-pull_from "$ringway" "$released"
-pull_from "$released" "$ringway"
-echo "the older pull works with this serve, and the other way round"
+
+roll() {
+    local node longest
+    begin_load "$ringway" rolling
+    replace "${order[0]}" "$ringway"
+    replace "${order[0]}" "$released"
+    replace "${order[0]}" "$ringway"
+    if raise_level >/dev/null 2>"$dir/held"; then fail "the level was raised while an older build runs"; fi
+    for node in "${order[@]:1}"; do
+        grep -q "node $node: its build has level" "$dir/held" || fail "node $node is not named: $(cat "$dir/held")"
+    done
+    for node in "${order[@]:1}"; do replace "$node" "$ringway"; done
+    raise_level
+    pause 1
+    end_load
+    longest=$(sort -n "$dir/waits" | tail -1)
+    echo "the longest wait was $longest ms"
+    [ "$longest" -le $most_millis ] || fail "a registration waited $longest ms"
+}
+
+# has_logged WORDS NODE…: succeeds if one of the nodes has logged the words.
+has_logged() {
+    local node
+    for node in "${@:2}"; do ! grep -qF "$1" "$dir/node-$node.log" || return 0; done
+    return 1
+}
+# digests NODE: prints the digest of each file that Ringway keeps in the node's root.
+digests() {
+    find "$root/node-$1" -type f ! -name 'node.toml*' -print0 | sort -z | xargs -0 sha256sum
+}
+
+lift() {
+    local first=${order[0]} second=${order[1]} late=${order[2]} node
+    # The earlier releases refuse the tokens of this build's commands.
+    begin_load "$released" old
+    sleep 1
+    end_load
+    stop "$first"
+    digests "$first" >"$dir/before"
+    start "$first" "$ringway"
+    wait_for has_logged "runs an older version" "$first"
+    stop "$first"
+    digests "$first" | diff "$dir/before" - || fail "node $first has changed its root while it waited"
+    start "$first" "$released"
+    wait_for all_ready
+
+    begin_load "$released" unequal
+    stop "$late"
+    sleep 1
+    end_load
+    for node in "$first" "$second"; do stop "$node"; : >"$dir/node-$node.log"; done
+    for node in "$first" "$second"; do start "$node" "$ringway"; done
+    for node in "$first" "$second"; do wait_for ready "$node"; done
+    has_logged "the cluster is lifted" "$first" "$second" || fail "the nodes are ready without a lift"
+
+    begin_load "$ringway" lifted
+    start "$late" "$released"
+    wait_for has_logged "runs an older version" "$first" "$second"
+    if ready "$late"; then fail "the older build is ready in a lifted cluster"; fi
+    victim=$late
+    replace "$late" "$ringway"
+    end_load
+}
+
+if [[ $("$released" --version) == *" 0.1.19"* ]]; then
+    upgrade=roll
+    "$ringway" secret new "$base/secret" >/dev/null
+    pull_from "$ringway" "$released"
+    pull_from "$released" "$ringway"
+    echo "the older pull works with this serve, and the other way round"
+else
+    upgrade=lift
+fi
 
 for round in $(seq "$rounds"); do
     dir=$base/$round root=$dir/root victim=$((RANDOM % nodes + 1))
@@ -122,27 +198,16 @@ for round in $(seq "$rounds"); do
     ringway=$this
     for node in $(seq "$nodes"); do start "$node" "$released"; done
     wait_for all_ready
-    load &
-    load=$!
-    pause 1
-    order=($(seq "$nodes" | shuf --random-source=<(yes "$seed-$round")))
-    replace "${order[0]}" "$ringway"
-    replace "${order[0]}" "$released"
-    replace "${order[0]}" "$ringway"
-    if raise_level >/dev/null 2>"$dir/held"; then fail "the level was raised while an older build runs"; fi
-    for old in "${order[@]:1}"; do
-        grep -q "node $old: its build has level" "$dir/held" || fail "node $old is not named: $(cat "$dir/held")"
-    done
-    for node in "${order[@]:1}"; do replace "$node" "$ringway"; done
-    raise_level
-    pause 1
-    kill "$load"; wait "$load" 2>/dev/null || true; load=''
+    # `up` may end before the new cluster has the level of its release. The first release has no such command.
+    if "$released" members raise-level --help >/dev/null 2>&1; then
+        wait_for "$released" members raise-level --endpoint "${admin[1]}" --secret-file "$root/secret" >/dev/null
+    fi
+    mapfile -t order < <(seq "$nodes" | shuf --random-source=<(yes "$seed-$round"))
+    "$upgrade"
     stop_all_and_check >/dev/null
     if "$released" node -q --config "$root/node-1/node.toml" 2>"$dir/refused"; then fail "the older build starts"; fi
     grep -q "this program reads" "$dir/refused" || fail "the older build does not say why: $(cat "$dir/refused")"
-    longest=$(sort -n "$dir/waits" | tail -1)
-    echo "round $round: $(wc -l <"$dir/acknowledged") acknowledged files are on all nodes; the longest wait was $longest ms"
-    [ "$longest" -le $most_millis ] || fail "a registration waited $longest ms"
+    echo "round $round: $(wc -l <"$dir/acknowledged") acknowledged files are on all nodes"
     rm -rf "$dir"
 done
 rm -rf "$base"
