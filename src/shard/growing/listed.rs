@@ -12,7 +12,7 @@ use crate::base::ids::{LogIndex, Nanos};
 use crate::shard::replica::{Encoded, FOREIGN_SESSION};
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::tail::TailError;
-use crate::state::growing_rules::{History, Listing, Reach, TailPlace};
+use crate::state::growing_rules::{Listing, Reach, TailPlace};
 use crate::state::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::store::segment::RelativePath;
 use crate::uring::{Core, Priority, deadline, sleep, timeout};
@@ -228,22 +228,6 @@ impl Tails {
         self.wake();
     }
 
-    /// Returns the paths of this node's copies whose files have no entry, and still grow.
-    pub(super) fn unlisted_paths(&self) -> Vec<String> {
-        let is_unlisted = |tail: &Rc<Tail>| {
-            let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
-            let is_open = tail.doubt.borrow().is_none() && !is_registered;
-            is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
-        };
-        self.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
-    }
-
-    /// Waits until an unlisted file has its entry, if this node knows one at the path.
-    async fn until_adopted(&self, path: &str, until: Nanos) -> Result<(), TailError> {
-        let is_adopted = || (!self.unlisted_paths().iter().any(|other| other == path)).then_some(());
-        deadline(until, self.replica.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
-    }
-
     async fn until_applied(&self, index: LogIndex, until: Nanos) -> Result<(), TailError> {
         let is_applied = || (self.applied_to() >= index).then_some(());
         let until = until.max(Core::current().now().plus(ANSWER));
@@ -290,22 +274,13 @@ impl Tails {
         }
     }
 
-    fn no_leader(&self) -> TailError {
+    pub(super) fn no_leader(&self) -> TailError {
         let needed = u32::try_from(self.replica.group().voters().len() / 2 + 1).expect("few nodes");
         TailError::NoQuorum { found: 0, needed }
     }
 }
 
 impl Tail {
-    /// Writes the id to the record of an adopted copy. A later start could otherwise not tell that its file has ended.
-    async fn record_adoption(self: Rc<Self>) {
-        let _turn = self.turn().await;
-        let is_recorded = !self.is_gone.get() && self.state.borrow().has_record();
-        if is_recorded && self.restore().await.is_ok() {
-            let _logged = self.flush().await;
-        }
-    }
-
     /// Makes this the copy of a listed file, unless it is that of another one. An unlisted copy is adopted.
     fn list_as(&self, file: &GrowingFile) {
         let mut state = self.state.borrow_mut();

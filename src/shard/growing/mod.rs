@@ -20,13 +20,12 @@
 //! | `backup` | finds the ends up to which a backup reads the files |
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
 //! | `absent` | files of which this node has no copy |
-//! | `doubt` | decides whether a file that is not listed has ended |
+//! | `migrate` | decides whether an unlisted file has ended, and which member adopts it |
 
 mod absent;
 mod advanced;
 mod append;
 mod backup;
-mod doubt;
 mod elect;
 mod end;
 mod entry;
@@ -38,6 +37,7 @@ mod land;
 mod listed;
 mod load;
 mod mend;
+mod migrate;
 mod open;
 mod receive;
 mod requests;

@@ -18,7 +18,7 @@ use crate::store::segment::{RelativePath, copy_start};
 use crate::uring::{Buffer, Core, Errno, Reach, Room, timeout};
 
 /// Longest time for which a new writer's step waits until this node has applied what the writer has.
-const APPLIED_WITHIN: Nanos = Nanos::from_secs(1);
+pub(super) const APPLIED_WITHIN: Nanos = Nanos::from_secs(1);
 
 /// Answer to a step, with bytes of its own.
 pub(super) struct Answer {
@@ -210,34 +210,6 @@ impl Tails {
         timeout(APPLIED_WITHIN, self.replica.group().changed().until(is_applied)).await.ok()?;
         let file = self.entry_at(path.as_str()).filter(|file| file.id == id)?;
         self.listed_copy(&file).await.ok()?
-    }
-
-    /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
-    async fn tail_for(&self, path: &RelativePath, ballot: Ballot, unsealed_to: LogIndex) -> Option<Rc<Tail>> {
-        let is_known =
-            self.get(path.as_str()).is_some_and(|tail| tail.state.borrow().copy.promised == ballot);
-        let is_checked = !is_known && unsealed_to.0 > 0;
-        let may_grow = || {
-            let is_behind = is_checked && unsealed_to < self.doubts.last.get();
-            let is_listed = self.entry_at(path.as_str()).is_some()
-                || self.get(path.as_str()).is_some_and(|tail| tail.id().is_some());
-            // The copy of a listed file still tells an earlier writer that it is outbid.
-            let is_earlier = self
-                .get(path.as_str())
-                .is_some_and(|tail| ballot.epoch <= tail.state.borrow().copy.promised.epoch);
-            !is_behind
-                && (!is_listed || is_earlier)
-                && self.replica.manifest().by_path(path.as_str()).is_none()
-        };
-        if is_checked {
-            // The entries before the opening may end the copy of an earlier file of this name.
-            let is_applied = || (self.applied_to() >= unsealed_to).then_some(());
-            timeout(APPLIED_WITHIN, self.replica.group().changed().until(is_applied)).await.ok()?;
-        }
-        if !may_grow() {
-            return None;
-        }
-        self.tail_at(path).await.ok().filter(|_| may_grow())
     }
 
     /// Promises an epoch, and tells the writer what this node has. The caller has the turn.

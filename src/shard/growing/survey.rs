@@ -125,20 +125,6 @@ impl Survey {
             furthest => Ok(furthest),
         }
     }
-
-    /// Returns whether a member gives an entry to an unlisted file: the first one with the furthest copy does.
-    /// Only the file's writer knew on how many copies it counted, so every voter has to answer.
-    pub(super) fn adopts(
-        &self,
-        node: NodeId,
-        path: &str,
-        voters: &BTreeMap<NodeId, Incarnation>,
-    ) -> Option<Result<(), TailError>> {
-        let first = self.answered.keys().find(|node| self.reach(path, **node) == self.furthest(path));
-        let found = voters.keys().filter(|node| self.answered.contains_key(node)).count();
-        (first == Some(&node))
-            .then(|| if found == voters.len() { Ok(()) } else { Err(no_quorum(found, voters.len())) })
-    }
 }
 
 impl Tails {

@@ -1,4 +1,4 @@
-//! Decides whether a growing file without an entry has ended.
+//! Unlisted files, which earlier versions have left: decides whether such a file has ended, and which member adopts it.
 //!
 //! The log names paths, and a path may be used again. A copy can be ahead of the log: a start applies entries again.
 //! So an entry ends a copy only if the copy is known to precede it. Any other copy is doubted, as are all copies after
@@ -6,17 +6,23 @@
 //! majority, so a file that a majority lacks has ended. The voters may also have changed without the file, so an
 //! engine's own file ends only with an entry that this node has seen.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::elect::no_quorum;
 use super::end::End;
+use super::receive::APPLIED_WITHIN;
 use super::state::Tails;
+use super::survey::Survey;
 use super::tail::{Doubt, Tail};
-use crate::base::ids::{LogIndex, Nanos};
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::base::limits::BACKOFF_FIRST;
 use crate::base::problems::{Problem, ProblemKind};
-use crate::state::growing_rules::History;
+use crate::shard::types::tail::TailError;
+use crate::state::growing_rules::{Ballot, History};
 use crate::state::manifest::Entry;
-use crate::uring::{Priority, sleep};
+use crate::store::segment::RelativePath;
+use crate::uring::{Priority, deadline, sleep, timeout};
 
 /// Longest time for the leader's word on the end of the log.
 const BARRIER: Nanos = Nanos::from_secs(2);
@@ -88,6 +94,55 @@ impl Tails {
         }
     }
 
+    /// Returns the paths of this node's copies whose files have no entry, and still grow.
+    pub(super) fn unlisted_paths(&self) -> Vec<String> {
+        let is_unlisted = |tail: &Rc<Tail>| {
+            let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
+            let is_open = tail.doubt.borrow().is_none() && !is_registered;
+            is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
+        };
+        self.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
+    }
+
+    /// Waits until an unlisted file has its entry, if this node knows one at the path.
+    pub(super) async fn until_adopted(&self, path: &str, until: Nanos) -> Result<(), TailError> {
+        let is_adopted = || (!self.unlisted_paths().iter().any(|other| other == path)).then_some(());
+        deadline(until, self.replica.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
+    }
+
+    /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
+    pub(super) async fn tail_for(
+        &self,
+        path: &RelativePath,
+        ballot: Ballot,
+        unsealed_to: LogIndex,
+    ) -> Option<Rc<Tail>> {
+        let is_known =
+            self.get(path.as_str()).is_some_and(|tail| tail.state.borrow().copy.promised == ballot);
+        let is_checked = !is_known && unsealed_to.0 > 0;
+        let may_grow = || {
+            let is_behind = is_checked && unsealed_to < self.doubts.last.get();
+            let is_listed = self.entry_at(path.as_str()).is_some()
+                || self.get(path.as_str()).is_some_and(|tail| tail.id().is_some());
+            // The copy of a listed file still tells an earlier writer that it is outbid.
+            let is_earlier = self
+                .get(path.as_str())
+                .is_some_and(|tail| ballot.epoch <= tail.state.borrow().copy.promised.epoch);
+            !is_behind
+                && (!is_listed || is_earlier)
+                && self.replica.manifest().by_path(path.as_str()).is_none()
+        };
+        if is_checked {
+            // The entries before the opening may end the copy of an earlier file of this name.
+            let is_applied = || (self.applied_to() >= unsealed_to).then_some(());
+            timeout(APPLIED_WITHIN, self.replica.group().changed().until(is_applied)).await.ok()?;
+        }
+        if !may_grow() {
+            return None;
+        }
+        self.tail_at(path).await.ok().filter(|_| may_grow())
+    }
+
     /// Keeps a file that most voters lack, if it is the engine's and no deletion was seen. Returns whether it stays.
     /// So does the doubt, until the file is opened again.
     fn keep_for_engine(&self, tail: &Tail) -> bool {
@@ -120,5 +175,33 @@ impl Tails {
             sleep(rest).await;
         }
         self.doubts.is_settling.set(false);
+    }
+}
+
+impl Survey {
+    /// Returns whether a member gives an entry to an unlisted file: the first one with the furthest copy does.
+    /// Only the file's writer knew on how many copies it counted, so every voter has to answer.
+    pub(super) fn adopts(
+        &self,
+        node: NodeId,
+        path: &str,
+        voters: &BTreeMap<NodeId, Incarnation>,
+    ) -> Option<Result<(), TailError>> {
+        let answered = self.members();
+        let first = answered.iter().find(|node| self.reach(path, **node) == self.furthest(path));
+        let found = voters.keys().filter(|node| answered.contains(node)).count();
+        (first == Some(&node))
+            .then(|| if found == voters.len() { Ok(()) } else { Err(no_quorum(found, voters.len())) })
+    }
+}
+
+impl Tail {
+    /// Writes the id to the record of an adopted copy. A later start could otherwise not tell that its file has ended.
+    pub(super) async fn record_adoption(self: Rc<Self>) {
+        let _turn = self.turn().await;
+        let is_recorded = !self.is_gone.get() && self.state.borrow().has_record();
+        if is_recorded && self.restore().await.is_ok() {
+            let _logged = self.flush().await;
+        }
     }
 }
