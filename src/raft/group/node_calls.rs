@@ -163,11 +163,6 @@ impl<M: Machine> Group<M> {
     pub async fn answers(&self, to: (NodeId, &Member), within: Nanos) -> bool {
         self.call_member(to.0, to.1, Call::LogState, Vec::new(), within).await.is_ok()
     }
-
-    /// Returns whether a member leads the group and a quorum has just confirmed that. The caller need not be a member.
-    pub async fn leads_quorum(&self, to: (NodeId, &Member), within: Nanos) -> bool {
-        self.call_member(to.0, to.1, Call::Barrier, Vec::new(), within).await.is_ok()
-    }
 }
 
 /// Callbacks by which this node answers the calls.

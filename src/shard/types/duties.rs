@@ -88,7 +88,7 @@ pub struct ClusterMember {
     pub joined_at: u64,
     /// Statistics that the node's engine has told.
     pub engine: EngineStats,
-    /// Whether the node has told its problems. Other nodes tell them from level 9 on.
+    /// Whether the node has told its problems.
     #[cfg_attr(feature = "serde", serde(default))]
     pub tells_problems: bool,
     /// Problems of the node.
@@ -328,7 +328,7 @@ pub enum DutyError {
     /// There is no cluster yet; found it first.
     #[error("there is no cluster yet; found it first")]
     NotFounded,
-    /// Some member may run an older build. Upgrade all members and raise the level (`EngineAdmin::raise_level`).
+    /// This version does not return this error.
     #[error("the cluster's level is too low for this change; upgrade all members, then raise the level")]
     LevelTooLow,
     /// The cluster refuses the change.
