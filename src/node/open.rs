@@ -13,7 +13,8 @@ use super::control::cluster_rpc;
 use super::generation::watch;
 use super::later_generation::Unanswered;
 use super::links::transport;
-use super::migrate::{self, cluster::lift_cluster};
+use super::migrate::cluster::lift_cluster;
+use super::migrate::root::lift_root;
 use super::observe::{observe, observe_disks};
 use super::sleeping::look_after_sleep;
 use super::trash_keeper::{close_trash, keep_trash, open_trash};
@@ -28,7 +29,7 @@ use crate::node::control::placing::oversee::oversee_placement;
 use crate::node::host::capabilities;
 use crate::node::offline::generation::join::enter;
 use crate::node::root::identity::{Identity, IdentityError};
-use crate::node::root::layout::text;
+use crate::node::root::layout::{lock_root, text};
 use crate::node::root::plain_links::KEEPING_LEVEL;
 use crate::node::shards::follow::follow_placement;
 use crate::node::shards::open::{Shared, open_shards, release_after_large_start};
@@ -46,8 +47,7 @@ use crate::shard::replica::Addresses;
 use crate::shard::types::error::OpenError;
 use crate::shard::types::reply::Replier;
 use crate::state::cluster::Lineage;
-use crate::store::segment::take_lock;
-use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority};
+use crate::uring::{Core, Dir, MailReceiver, Notify, Priority};
 
 /// Result of opening a core.
 #[derive(Debug)]
@@ -136,7 +136,10 @@ async fn open(
     let trash = Box::pin(open_trash(&parts)).await?;
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
-    let lock = if is_lifted_now { lifted } else { lock_root(&parts, &root).await? };
+    let lock = match lifted {
+        None if parts.index == 0 => Some(lock_root(&config.root, &root).await?),
+        lock => lock,
+    };
     if parts.index == 0 {
         parts.secrets.plain.keep(identity.level == KEEPING_LEVEL);
     }
@@ -198,14 +201,6 @@ async fn open(
     Ok((node, address, unanswered))
 }
 
-/// Lifts an old root, and returns its lock then. The first core is open before the others begin, so they find none.
-async fn lift_root(parts: &CoreParts, root: &Dir) -> Result<Option<File>, OpenError> {
-    let Some(identity) = migrate::root::old_identity(parts, root).await else { return Ok(None) };
-    let lock = lock_root(parts, root).await?;
-    migrate::root::lift(parts, root, identity).await?;
-    Ok(lock)
-}
-
 /// Asks the members on the first core whether the cluster was recovered without this node, and joins it then. Returns
 /// the root's identity and generation afterwards, and the members that have not answered.
 async fn follow_recovery(
@@ -244,16 +239,6 @@ async fn listen(control: &Control) -> Result<SocketAddr, OpenError> {
         control.own_address.set(Some(*own));
     }
     Ok(bound)
-}
-
-/// Locks the data root against other processes, if this is the first core.
-async fn lock_root(parts: &CoreParts, root: &Dir) -> Result<Option<File>, OpenError> {
-    if parts.index > 0 {
-        return Ok(None);
-    }
-    let path = &parts.config.root;
-    let lock = take_lock(root, &text(path)?).await;
-    lock.map(Some).map_err(|error| OpenError::files(path, error.is_disk_full(), &error))
 }
 
 /// Returns the identity and the generation of the root, both made or changed if that is due. The first core is open

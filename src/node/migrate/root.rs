@@ -8,33 +8,42 @@ use crate::net::transport::{Peer, Transport, TransportOptions};
 use crate::node::later_generation::{ANSWER_TIMEOUT, Unanswered};
 use crate::node::root::generation::RootGeneration;
 use crate::node::root::identity::Identity;
+use crate::node::root::layout::lock_root;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::level_keeper::tell_promise;
 use crate::shard::types::error::OpenError;
 use crate::state::cluster::Level;
-use crate::uring::{Dir, timeout};
+use crate::uring::{Dir, File, timeout};
 
 /// Returns the identity of a root that has to be lifted. The opening reports one that is unreadable or another node's.
-pub(crate) async fn old_identity(parts: &CoreParts, root: &Dir) -> Option<Identity> {
+async fn old_identity(parts: &CoreParts, root: &Dir) -> Option<Identity> {
     let config = &parts.config;
     let identity = Identity::load(root).await.ok()??;
     let identity = identity.expect(config.cluster, config.node, config.shards).ok()?;
     (Level::FIRST..Level::PREVIOUS).contains(&identity.level).then_some(identity)
 }
 
-/// Promises this build's level on a locked root.
+/// Lifts the root if it is old, and returns its lock then. The first core is open before the others begin, so they find
+/// a lifted root.
 ///
 /// # Errors
 /// `OlderMember`, with the root unchanged, if the operator seems to try an upgrade without a stop.
-pub(crate) async fn lift(parts: &CoreParts, root: &Dir, identity: Identity) -> Result<(), OpenError> {
+pub(crate) async fn lift_root(parts: &CoreParts, root: &Dir) -> Result<Option<File>, OpenError> {
+    let Some(identity) = old_identity(parts, root).await else { return Ok(None) };
     if let Some(node) = older_member(parts, root, &identity).await {
         return Err(OpenError::OlderMember { node });
     }
-    let promised = identity.promise(root, Level::BUILD).await;
-    let promised =
-        promised.map_err(|error| OpenError::root(&parts.config.root, error.is_disk_full(), &error))?;
-    tell_promise(&identity, &promised);
-    Ok(())
+    let path = &parts.config.root;
+    let lock = lock_root(path, root).await?;
+    // Another process may have had the root meanwhile.
+    if let Some(identity) = old_identity(parts, root).await {
+        let promised = identity.promise(root, Level::BUILD).await;
+        tell_promise(
+            &identity,
+            &promised.map_err(|error| OpenError::root(path, error.is_disk_full(), &error))?,
+        );
+    }
+    Ok(Some(lock))
 }
 
 /// Returns a member that runs an older build, unless another one runs this build. Safety does not rest on the answer.

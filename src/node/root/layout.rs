@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use crate::base::config::NodeConfig;
 use crate::base::ids::GroupId;
 use crate::shard::types::error::OpenError;
-use crate::uring::{Dir, Errno};
+use crate::store::segment::take_lock;
+use crate::uring::{Dir, Errno, File};
 
 /// Empty file in the folder of a shard that other nodes hold.
 pub const ELSEWHERE: &str = "elsewhere";
@@ -40,6 +41,12 @@ pub(crate) async fn folder(above: &Dir, name: &str) -> Result<Dir, Errno> {
     let dir = above.make_dir(name).await?;
     above.sync().await?;
     Ok(dir)
+}
+
+/// Locks a data root against other processes.
+pub(crate) async fn lock_root(path: &Path, root: &Dir) -> Result<File, OpenError> {
+    let lock = take_lock(root, &text(path)?).await;
+    lock.map_err(|error| OpenError::files(path, error.is_disk_full(), &error))
 }
 
 #[cfg(test)]

@@ -119,7 +119,9 @@ fn run_once(
     log::set(loaded.changeable.log.as_deref()).map_err(|why| Failure::new(Exit::Config, why))?;
     let read = credentials::read(&loaded)?;
     let node = loaded.node.node.0;
-    let (engine, executors) = open(host, &args.config, &loaded, &read)?;
+    let Some((engine, executors)) = open(host, &args.config, &loaded, &read, stop)? else {
+        return Ok(End::Stopped);
+    };
     let timeouts = loaded.changeable.timeouts;
     block_on(engine.admin().set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
@@ -169,18 +171,19 @@ fn run_once(
     outcome(ended.and_then(|ended| hosted.map(|()| ended)), finished)
 }
 
-/// Opens the node, unless that would create a root in place of one whose disk is not mounted.
+/// Opens the node, unless that would create a root in place of one whose disk is not mounted. Returns `None` if the node
+/// is told to stop first.
 fn open(
     host: Host,
     config: &Path,
     loaded: &Loaded,
     read: &ReadAccess,
-) -> Result<(Engine, Executors), Failure> {
+    stop: &AtomicBool,
+) -> Result<Option<(Engine, Executors)>, Failure> {
     root_disk::check_node(config, &loaded.node).map_err(|why| Failure::new(Exit::Config, why))?;
     let builder = builder(loaded, read).found_by_permit(Permit::of(config, &loaded.node.root));
-    let opened = host.open(builder).map_err(open_failure)?;
-    root_disk::note_node(config, &loaded.node);
-    Ok(opened)
+    let opened = start::outwait_older_members(stop, || host.open(builder.clone())).map_err(open_failure)?;
+    Ok(opened.inspect(|_| root_disk::note_node(config, &loaded.node)))
 }
 
 /// Ends the work for engines and clients, while the node still runs. `end` is `None` after a failure.

@@ -1,11 +1,11 @@
-//! Configuration at the start of a node: the wait for its own name, and the settings that depend on its surroundings.
+//! Configuration at the start of a node: the waits for its own name and for older members, and the settings that depend on its surroundings.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use ringway::{Engine, NoAnswer};
+use ringway::{Engine, NoAnswer, OpenError};
 
 use super::systemd;
 use crate::cli::process::exit::{Exit, Failure};
@@ -43,6 +43,28 @@ pub(super) fn load(path: &Path, stop: &AtomicBool) -> Result<Option<Loaded>, Fai
                 break;
             }
         }
+    }
+    systemd::stopping();
+    Ok(None)
+}
+
+/// Repeats the opening of an old root while a member runs an older version. Returns `None` if the node is told to stop.
+pub(super) fn outwait_older_members<T>(
+    stop: &AtomicBool,
+    open: impl Fn() -> Result<T, OpenError>,
+) -> Result<Option<T>, OpenError> {
+    let mut warned: Option<Instant> = None;
+    while !stop.load(Ordering::Relaxed) {
+        let error = match open() {
+            Err(error @ OpenError::OlderMember { .. }) => error,
+            opened => return opened.map(Some),
+        };
+        if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+            warned = Some(Instant::now());
+            tracing::error!("the node waits: {error}");
+            systemd::waiting("waiting until no member runs an older version");
+        }
+        pause(LOOK_INTERVAL);
     }
     systemd::stopping();
     Ok(None)
