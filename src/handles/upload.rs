@@ -16,10 +16,9 @@ use super::upload_sums::{Block, Blocks};
 use crate::base::limits::SEGMENT_BYTES_MAX;
 use crate::node::state::request::Need;
 use crate::shard::types::change::ChangeError;
-use crate::shard::types::content::{Arrival, Content, Damage, NewFile, PrivateFile, PutContent};
+use crate::shard::types::content::{Content, NewFile, PrivateFile, PutContent, report_damage};
 use crate::shard::types::reply::Reply;
 use crate::shard::{self};
-use crate::uring::Reach;
 
 /// Content of a put that is written in parts, for callers that must not block. Parts may be written at the same time,
 /// in any order, and may stay unused. Clones are the same upload.
@@ -53,7 +52,6 @@ struct Inner {
     state: Mutex<State>,
     /// Value of which each write in progress has a clone.
     writes: Arc<()>,
-    damage: Damage,
 }
 
 #[derive(Debug, Default)]
@@ -75,13 +73,7 @@ impl Upload {
         let shard = shard.clone();
         Reply::of(async move {
             let file = Some(with_room(&shard, || shard.create()).await?);
-            Ok(Self(Arc::new(Inner {
-                shard,
-                file,
-                state: Mutex::default(),
-                writes: Arc::default(),
-                damage: Damage::default(),
-            })))
+            Ok(Self(Arc::new(Inner { shard, file, state: Mutex::default(), writes: Arc::default() })))
         })
     }
 
@@ -117,7 +109,7 @@ impl Upload {
                 upload.ask(async move |shard, file| {
                     let _until_written = writing;
                     let pieces = Vec::from_iter(pieces.iter().map(B::as_ref));
-                    shard.objects.write_part(file, offset, pieces, Reach::ToReserve).await
+                    shard.objects.write_part(file, offset, pieces).await
                 })
             };
             with_room(&upload.0.shard, write).await?;
@@ -143,11 +135,11 @@ impl Upload {
             let join = || {
                 let parts = Arc::clone(&parts);
                 upload.ask(async move |shard, file| {
-                    shard.objects.join_parts(file, (!is_whole).then_some(&parts), Reach::ToReserve).await
+                    shard.objects.join_parts(file, (!is_whole).then_some(&parts)).await
                 })
             };
             let mut file = with_room(&upload.0.shard, join).await?;
-            file.arrival = Some(Arrival { crc, damage: upload.0.damage.clone() });
+            file.arrival = Some(crc);
             Ok(Content(PutContent::File(file)))
         })
     }
@@ -188,7 +180,7 @@ impl Upload {
     }
 
     fn report_damage(&self) -> ChangeError {
-        self.0.damage.report(&self.file().name.folder)
+        report_damage(&self.file().name.folder)
     }
 
     fn file(&self) -> &NewFile {

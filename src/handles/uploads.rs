@@ -29,11 +29,6 @@ pub enum Joined {
 
 #[expect(clippy::missing_errors_doc, reason = "the type names them")]
 impl Uploads<'_> {
-    /// Returns whether the cluster has the level for uploads. None may begin before.
-    pub async fn are_possible(self) -> Result<bool, LocateError> {
-        look(self.0, |_| true).await
-    }
-
     /// Returns an upload if it is open.
     pub async fn find(self, name: String) -> Result<Option<UploadRecord>, LocateError> {
         look(self.0, move |shard| shard.uploads.find(&name)).await

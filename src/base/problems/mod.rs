@@ -14,6 +14,5 @@ mod tests;
 pub use kind::ProblemKind;
 pub use list::{ProblemChange, ProblemReporter, Problems, name_config_file};
 pub use problem::Problem;
-pub(crate) use problem::Received;
 pub use remedy::{remedy_of_shards, remedy_pattern};
 pub use severity::Severity;

@@ -37,27 +37,6 @@ pub struct Problem {
     pub count: u64,
 }
 
-/// Problem from another node. Without a severity, it gets that of its kind.
-pub(crate) struct Received {
-    pub(crate) kind: ProblemKind,
-    pub(crate) severity: Option<Severity>,
-    pub(crate) shard: Option<u32>,
-    pub(crate) node: Option<u64>,
-    pub(crate) path: Option<String>,
-    pub(crate) message: String,
-    pub(crate) remedy: String,
-    pub(crate) seconds: u64,
-    pub(crate) count: u64,
-}
-
-impl From<Received> for Problem {
-    fn from(received: Received) -> Self {
-        let Received { kind, severity, shard, node, path, message, remedy, seconds, count } = received;
-        let severity = severity.unwrap_or(kind.severity());
-        Self { kind, severity, shard, node, path, message, remedy, seconds, count }
-    }
-}
-
 impl Problem {
     /// Returns a problem of the whole node, with the severity of its kind. The texts need not repeat the shard, node or
     /// path.

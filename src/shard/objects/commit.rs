@@ -15,7 +15,7 @@ use crate::shard::replication::Replication;
 use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::caller::LATER_ATTEMPT;
 use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
-use crate::shard::types::content::{Damage, PutContent};
+use crate::shard::types::content::{PutContent, report_damage};
 use crate::state::manifest::{self, Outcome, Reason, Refusal};
 use crate::uring::Core;
 
@@ -84,7 +84,7 @@ impl Objects {
             cell.get_or_init(|| first.content().root);
         }
         if batch.known_roots.iter().any(|(at, root)| uploaded[*at].content().root != *root) {
-            return Err(Damage::default().report(&self.replica.store.private_files.checkpoints_folder()));
+            return Err(report_damage(&self.replica.store.private_files.checkpoints_folder()));
         }
         self.propose_steps(batch, &uploaded, &streams, lost_before, timeout).await
     }

@@ -33,13 +33,12 @@ impl Objects {
         file: &PrivateFile,
         offset: u64,
         pieces: Vec<&[u8]>,
-        reach: Reach,
     ) -> Result<(), ChangeError> {
         let _turn = self.turns.take().await;
         self.replica
             .store
             .private_files
-            .write_private(&file.name, offset, pieces.into_iter(), reach)
+            .write_private(&file.name, offset, pieces.into_iter(), Reach::ToReserve)
             .await
             .map_err(disk_failure)
     }
@@ -65,11 +64,12 @@ impl Objects {
         &self,
         file: &PrivateFile,
         parts: Option<&[Range<u64>]>,
-        reach: Reach,
     ) -> Result<PrivateFile, ChangeError> {
         let _turn = self.turns.take().await;
         let name = match parts {
-            Some(parts) => self.replica.store.private_files.join_private(&file.name, parts, reach).await,
+            Some(parts) => {
+                self.replica.store.private_files.join_private(&file.name, parts, Reach::ToReserve).await
+            }
             None => self.replica.store.private_files.link_private(&file.name).await,
         };
         Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk_failure)?, arrival: None })
@@ -156,9 +156,8 @@ impl Objects {
                 PutContent::Streamed(_) => None,
                 PutContent::File(file) => {
                     // A damaged file goes the way of the large ones, which reports it.
-                    let is_sound = |bytes: &[u8]| {
-                        file.arrival.as_ref().is_none_or(|arrival| arrival.crc == crc32fast::hash(bytes))
-                    };
+                    let is_sound =
+                        |bytes: &[u8]| file.arrival.is_none_or(|crc| crc == crc32fast::hash(bytes));
                     let read = Box::pin(self.replica.store.private_files.read_private(&file.name)).await;
                     read.filter(|bytes| fits(bytes) && is_sound(bytes))
                 }

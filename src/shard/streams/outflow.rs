@@ -17,7 +17,7 @@ use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::base::limits::{CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
 use crate::shard::replica::disk_failure;
 use crate::shard::types::change::ChangeError;
-use crate::shard::types::content::{PrivateFile, StreamWrite};
+use crate::shard::types::content::{PrivateFile, StreamWrite, report_damage};
 use crate::uring::{Buffer, MailReceiver, yield_now};
 
 /// Rate at which a slow disk flushes what went through its page cache.
@@ -160,8 +160,8 @@ impl Outflow {
             sum.update(piece.filled());
             self.push(&mut hasher, piece);
         }
-        match file.arrival.as_ref().filter(|arrival| arrival.crc != sum.finalize()) {
-            Some(arrival) => Err(arrival.damage.report(&file.folder)),
+        match file.arrival.filter(|crc| *crc != sum.finalize()) {
+            Some(_) => Err(report_damage(&file.folder)),
             None => Ok(self.end_content(hasher)),
         }
     }

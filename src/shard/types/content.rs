@@ -98,7 +98,7 @@ impl Seek for NewFile {
 
 impl From<NewFile> for Content {
     fn from(mut file: NewFile) -> Self {
-        file.name.arrival = file.is_summed.into_inner().then_some(Arrival::of(file.sum.crc()));
+        file.name.arrival = file.is_summed.into_inner().then_some(file.sum.crc());
         Self(PutContent::File(file.name))
     }
 }
@@ -164,42 +164,19 @@ pub(crate) struct StreamWrite {
 pub(crate) struct PrivateFile {
     pub(crate) folder: String,
     pub(crate) name: String,
-    pub(crate) arrival: Option<Arrival>,
+    /// CRC-32 of the content before it went to the disk. The pass that digests the content compares it.
+    pub(crate) arrival: Option<u32>,
 }
 
-/// Checksum of a content before it went to the disk. The pass that digests the content compares it.
-#[derive(Debug)]
-pub(crate) struct Arrival {
-    pub(crate) crc: u32,
-    pub(crate) damage: Damage,
-}
-
-/// Flag for a content that the disk has changed. An upload shares it with its puts.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Damage(Arc<AtomicBool>);
-
-impl Arrival {
-    pub(crate) fn of(crc: u32) -> Self {
-        Self { crc, damage: Damage::default() }
-    }
-}
-
-impl Damage {
-    /// Notes and logs damage to a private file in this folder. Returns the error for its put.
-    pub(crate) fn report(&self, folder: &str) -> ChangeError {
-        self.0.store(true, Ordering::Relaxed);
-        tracing::error!(
-            target: log_target::TYPES,
-            folder,
-            "the disk has lost or changed bytes of a put, which fails; check this disk"
-        );
-        let why = "the node's disk has lost or changed bytes since they arrived; send the whole object again";
-        ChangeError::Disk { why: why.to_owned() }
-    }
-
-    pub(crate) fn is_found(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
+/// Logs damage to a private file in this folder. Returns the error for its put.
+pub(crate) fn report_damage(folder: &str) -> ChangeError {
+    tracing::error!(
+        target: log_target::TYPES,
+        folder,
+        "the disk has lost or changed bytes of a put, which fails; check this disk"
+    );
+    let why = "the node's disk has lost or changed bytes since they arrived; send the whole object again";
+    ChangeError::Disk { why: why.to_owned() }
 }
 
 impl PutContent {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::base::ids::{Nanos, NodeId};
-use crate::base::problems::{Problem, ProblemKind, Received, Severity};
+use crate::base::problems::{Problem, ProblemKind, Severity};
 use crate::base::wire::{DecodeError, decode_value, encode_value};
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
@@ -29,8 +29,7 @@ struct Told {
     count: u64,
 }
 
-/// Answer with the name of each problem's severity. An archive ends with its root, and this root ends with
-/// `problems`. Earlier builds therefore read the answer as the plain list that they send themselves.
+/// Answer with the name of each problem's severity.
 #[derive(Archive, Serialize, Deserialize)]
 struct Answer {
     severities: Vec<String>,
@@ -89,24 +88,23 @@ pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
         (severity.name().to_owned(), told)
     });
     let (severities, problems): (Vec<_>, Vec<_>) = told.unzip();
-    match problems.is_empty() {
-        true => encode_value(&problems).to_vec(),
-        false => encode_value(&Answer { severities, problems }).to_vec(),
-    }
+    encode_value(&Answer { severities, problems }).to_vec()
 }
 
 /// Reads the answer to `Question::Problems`.
 fn decode(bytes: &[u8]) -> Result<Vec<Problem>, DecodeError> {
-    // A plain list fails as an `Answer`, or has no severities: the upper half of its last count is their number.
-    let Answer { severities, problems } = decode_value(bytes)
-        .or_else(|_| decode_value(bytes).map(|problems| Answer { severities: Vec::new(), problems }))?;
-    let mut severities = severities.iter().map(|name| Severity::named(name));
-    let problem = |Told { kind, shard, node, path, message, remedy, seconds, count }| {
-        let kind = ProblemKind::named(&kind);
-        let severity = severities.next();
-        Problem::from(Received { kind, severity, shard, node, path, message, remedy, seconds, count })
-    };
-    Ok(problems.into_iter().map(problem).collect())
+    // Version 0.1.19 answers with a plain list if it has no problem.
+    if bytes == &*encode_value(&Vec::<Told>::new()) {
+        return Ok(Vec::new());
+    }
+    let Answer { severities, problems } = decode_value(bytes)?;
+    let problem =
+        |(Told { kind, shard, node, path, message, remedy, seconds, count }, severity): (_, String)| {
+            let kind = ProblemKind::named(&kind);
+            let severity = Severity::named(&severity);
+            Problem { kind, severity, shard, node, path, message, remedy, seconds, count }
+        };
+    Ok(problems.into_iter().zip(severities).map(problem).collect())
 }
 
 #[cfg(test)]
@@ -137,10 +135,9 @@ mod tests {
     }
 
     #[test]
-    fn earlier_builds_read_an_answer_and_their_own_gets_the_severities_of_its_kinds() {
-        let plain: Vec<Told> = decode_value(&encode(problems(20))).expect("it ends with the list");
-        let usual = problems(20).into_iter().map(|one| Problem { severity: one.kind.severity(), ..one });
-        assert_eq!(decode(&encode_value(&plain)), Ok(usual.collect()));
+    fn no_problem_reads_back_also_as_the_last_release_sends_it() {
+        assert_eq!(decode(&encode(Vec::new())), Ok(Vec::new()));
+        assert_eq!(decode(&encode_value(&Vec::<Told>::new())), Ok(Vec::new()));
     }
 
     #[test]

@@ -63,9 +63,6 @@ async fn stream(
 }
 
 async fn upload(shard: Shard, body: Body, parts: Vec<(Shard, Vec<u8>)>) -> Result<Fed, Box<dyn Error>> {
-    if !Uploads(&shard).are_possible().await? {
-        return Ok(Fed::default());
-    }
     let owner = match shard.get(OWNER).await {
         Ok(owner) => owner.info().id,
         Err(_) => shard.commit(Batch::new().put(OWNER, "")).await?.segments[0],
