@@ -86,6 +86,7 @@ impl Cluster {
         match self.founding {
             Founding::Not => "not asked for",
             Founding::Asked(_) => "asked for",
+            Founding::Defined => "waiting for its level",
             Founding::Done => "done",
         }
     }

@@ -17,7 +17,7 @@ use crate::simulator::{SimOptions, Wall};
 
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, poll, three};
+use super::host::{poll, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 

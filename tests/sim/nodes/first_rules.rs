@@ -15,7 +15,7 @@ use crate::simulator::SimOptions;
 
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, three};
+use super::host::three;
 use super::{millis, secs, seeds};
 
 /// Founds three nodes with these numbers of copies in their configurations. Returns as soon as one knows the level.

@@ -10,7 +10,7 @@ use support::seeds::Seeds;
 use super::broken::leader_first;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, three};
+use super::host::three;
 use super::registrar::{founded, handle};
 use super::workload::content;
 use super::{secs, seeds};

@@ -9,7 +9,7 @@ use crate::simulator::SimOptions;
 
 use super::broken::{SEEDS, with};
 use super::cluster::Cluster;
-use super::host::{Shape, three};
+use super::host::three;
 use super::secs;
 
 /// Time within which nodes have compared their manifests.

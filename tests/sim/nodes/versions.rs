@@ -12,7 +12,7 @@ use crate::simulator::SimOptions;
 
 use super::checks::Found;
 use super::cluster::{Cluster, poll_call};
-use super::host::{Shape, three};
+use super::host::three;
 use super::workload::content;
 use super::{secs, seeds};
 

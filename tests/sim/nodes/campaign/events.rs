@@ -10,7 +10,7 @@ use crate::simulator::Rng;
 
 use super::growing::logs::LOG;
 use super::growing::{PATHS, SHARD};
-use super::plan::{CALLS, COMMANDS, Event, FAULTS, Item, LOSSES};
+use super::plan::{CALLS, COMMANDS, Event, Item, LOSSES};
 use super::run::Run;
 
 /// Place of an event.

@@ -11,7 +11,7 @@ use support::seeds::Seeds;
 use crate::nodes::broken::found_by;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
-use crate::nodes::host::{ROOT, Shape, three};
+use crate::nodes::host::{ROOT, three};
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::SimOptions;

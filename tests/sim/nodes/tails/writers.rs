@@ -4,7 +4,6 @@ use ringway::admin::members::MemberRole;
 use ringway::{ChangeError, ChangeOptions, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
-use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
