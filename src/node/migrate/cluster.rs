@@ -56,6 +56,9 @@ async fn attempt(control: &Control) -> Result<(), Problem> {
         return if has_unopened { Err(waits) } else { Ok(()) };
     };
     let level = choose(control, &due).await.map_err(|why| problem(&why, ""))?;
+    // An older leader would commit any level, and an older follower would apply it.
+    control.admission.demand_protocol(level.protocol());
+    control.transport.disconnect_unless(|info| control.admission.keeps(&info.peer));
     let until = Core::current().now().plus(ANSWER_TIMEOUT);
     if commit_level(control, level, &due, until).await == Ok(true) {
         tracing::info!(from = %due.agreed, %level, "the cluster is lifted");
@@ -65,8 +68,8 @@ async fn attempt(control: &Control) -> Result<(), Problem> {
 
 /// Returns the level to commit, once this node has promised it.
 ///
-/// A node that has promised this build's level talks to no older build, so its majority reads every format. Any other
-/// node may have older peers. It asks all members first, and leaves only those out that do not answer.
+/// A node that has promised this build's level goes on without the older builds, and so does one that meets such a
+/// node. Any other node asks all members first, and leaves only those out that do not answer.
 async fn choose(control: &Control, due: &Survey) -> Result<Level, String> {
     let keeper = &control.levels;
     let own = keeper.supported;

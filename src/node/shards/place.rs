@@ -125,7 +125,8 @@ pub(crate) async fn confirm_placement(node: Rc<CoreNode>) {
     let mut is_marked = node.root.stat_name(PLACED).await.is_ok();
     while node.parts.index == 0 && !node.is_stopping() {
         let changed = node.placed.notified();
-        let is_placed = node.admission.placement().map(|now| now.is_lifted && !now.replicas.is_empty());
+        let is_placed =
+            node.admission.placement().filter(|now| now.is_lifted).map(|now| !now.replicas.is_empty());
         if let Some(is_placed) = is_placed.filter(|is_placed| *is_placed != is_marked) {
             let done = match is_placed {
                 true => shard_generation::write(&node.root, PLACED, Vec::new()).await,

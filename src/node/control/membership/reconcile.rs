@@ -78,15 +78,14 @@ pub(crate) async fn reconcile_cluster(
             // The first node may be about to found the shards' groups with these members.
             let may_change = !state.is_as_founded() || admission.has_founded(state.shards().count());
             let wish = wish(&state, &ready_nodes(&group, &state), &mut admission.returning().borrow_mut());
-            wish.filter(|_| may_change)
+            wish.filter(|_| may_change).map(|record| (record, state.nodes_changed()))
         };
-        if let Some(record) = wish
+        if let Some((record, seen)) = wish
             && Box::pin(may_record(&group, &admission, &transport, &record)).await
         {
             let node = record.id;
             let incarnation = record.incarnation;
             let role = record.role;
-            let seen = group.machine().borrow().nodes_changed();
             let command = Command::SetNode { record, seen }.encode();
             match group.propose(command, PROPOSE_TIMEOUT).await {
                 Ok(_) => tracing::info!(%node, %incarnation, %role, "the node's record is another one"),
@@ -145,7 +144,10 @@ async fn may_record(
     admission.question(Some((id, incarnation)));
     let checked = check_newcomer(group, id, &Member { address: record.address.clone(), incarnation }).await;
     admission.question(None);
-    let Err(why) = checked else { return true };
+    let Err(why) = checked else {
+        // The known root may have answered again meanwhile.
+        return admission.returning().borrow().get(&id).is_some_and(|one| one.found == incarnation);
+    };
     tracing::debug!(node = %id, %why, "a node with a new root is not taken back for now");
     if matches!(why, Unfit::Older) {
         admission.note_older(id);

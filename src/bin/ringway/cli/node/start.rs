@@ -1,4 +1,4 @@
-//! Configuration at the start of a node: the waits for its own name and for older members, and the settings that depend on its surroundings.
+//! Start of a node: the waits for its own name and for older members, and the settings that depend on its surroundings.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
