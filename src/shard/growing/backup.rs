@@ -241,9 +241,9 @@ impl Tails {
         survey: &Survey,
     ) -> (Vec<String>, Vec<GrowingEnd>) {
         let mut paths: Vec<String> = at.files.iter().map(|file| file.path.clone()).collect();
-        if !self.replica.manifest().lists_growing() {
-            paths.extend(survey.files.keys().filter(|path| survey.furthest(path).1 > 0).cloned());
-        }
+        let mut elsewhere = self.unlisted_elsewhere(survey);
+        elsewhere.retain(|path| !paths.contains(path));
+        paths.extend(elsewhere.iter().cloned());
         paths.sort_unstable();
         paths.dedup();
         let end = |Wanted { path, goal, end, .. }: Wanted| match (end, goal) {
@@ -252,6 +252,8 @@ impl Tails {
             (None, Ok(_)) => GrowingEnd::absent(&path, "the node's copy lacks acknowledged appends"),
             (None, Err(error)) => GrowingEnd::absent(&path, error),
         };
-        (paths, at.files.into_iter().map(end).collect())
+        let absent =
+            |path: &String| GrowingEnd::absent(path, "only other nodes have this file of an earlier version");
+        (paths, at.files.into_iter().map(end).chain(elsewhere.iter().map(absent)).collect())
     }
 }

@@ -171,11 +171,10 @@ impl Tail {
             }
         }
         let path = self.path.as_str().to_owned();
-        let last_bytes = Vec::new();
         let copy = state.copy.clone();
         let is_writer = state.is_writer;
         let number = state.number + 1;
-        TailRecord { number, copy, is_writer, path, last_bytes, listing: state.listing }
+        TailRecord { number, copy, is_writer, path, last_bytes: Vec::new(), listing: state.listing }
     }
 
     async fn flush_all(&self, is_busy: bool) -> Result<(), Errno> {

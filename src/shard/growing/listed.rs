@@ -56,7 +56,7 @@ impl Tails {
     /// No leader has answered.
     pub async fn growing_files(&self, within: Nanos) -> Result<Vec<String>, TailError> {
         self.be_current(Core::current().now().plus(within)).await?;
-        let mut paths: BTreeSet<String> = self.unlisted_paths().into_iter().collect();
+        let mut paths: BTreeSet<String> = self.unlisted_or_doubted().into_iter().collect();
         paths.extend(self.replica.manifest().all_growing().map(|file| file.path.clone()));
         Ok(paths.into_iter().collect())
     }

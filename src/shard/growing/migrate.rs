@@ -79,7 +79,17 @@ impl Tails {
             let is_promise = tail.state.borrow().copy.history == History::default();
             let has_ended = lacking * 2 > voters.len() && !is_promise;
             let is_open = (lacking + unknown.len()) * 2 > voters.len() && !is_promise;
-            if entry.is_none() && if has_ended { self.keep_for_engine(&tail) } else { is_open } {
+            if entry.is_none() && has_ended && self.keep_for_engine(&tail) {
+                continue;
+            }
+            if entry.is_none() && !has_ended && is_open {
+                let what =
+                    "too few voters answer to tell whether this file of an earlier version still grows";
+                self.tell_doubt(
+                    &tail,
+                    what,
+                    "start the shard's other nodes, or let the engine open the file",
+                );
                 continue;
             }
             let Some(doubt) = tail.doubt.take() else { continue };
@@ -91,23 +101,44 @@ impl Tails {
                 None if has_ended => self.end_tail(&tail, doubt.deleted.map_or(End::Forgotten, End::Deleted)),
                 None => {}
             }
+            self.replica.changed.notify();
         }
     }
 
     /// Returns the paths of this node's copies whose files have no entry, and still grow.
     pub(super) fn unlisted_paths(&self) -> Vec<String> {
+        let mut paths = self.unlisted_or_doubted();
+        paths.retain(|path| self.get(path).is_some_and(|tail| tail.doubt.borrow().is_none()));
+        paths
+    }
+
+    /// Returns those paths, and the ones whose files may have ended.
+    pub(super) fn unlisted_or_doubted(&self) -> Vec<String> {
         let is_unlisted = |tail: &Rc<Tail>| {
             let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
-            let is_open = tail.doubt.borrow().is_none() && !is_registered;
-            is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
+            !is_registered && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
         };
         self.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
     }
 
-    /// Waits until an unlisted file has its entry, if this node knows one at the path.
+    /// Returns the paths of the unlisted files of which some member has bytes.
+    pub(super) fn unlisted_elsewhere(&self, survey: &Survey) -> Vec<String> {
+        let unlisted = survey.files.iter().filter(|(_, copies)| copies.is_unlisted).map(|(path, _)| path);
+        unlisted
+            .filter(|path| survey.furthest(path).1 > 0 && self.entry_at(path).is_none())
+            .cloned()
+            .collect()
+    }
+
+    /// Waits until an unlisted file has its entry or has ended, if this node knows one at the path.
     pub(super) async fn until_adopted(&self, path: &str, until: Nanos) -> Result<(), TailError> {
-        let is_adopted = || (!self.unlisted_paths().iter().any(|other| other == path)).then_some(());
-        deadline(until, self.replica.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
+        let is_decided = || {
+            let is_unlisted = self.unlisted_or_doubted().iter().any(|other| other == path);
+            (!is_unlisted || self.entry_at(path).is_some()).then_some(())
+        };
+        deadline(until, self.replica.changed.until(is_decided))
+            .await
+            .map_err(|_| TailError::TimedOut { durable: 0 })
     }
 
     /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
@@ -147,18 +178,24 @@ impl Tails {
     /// So does the doubt, until the file is opened again.
     fn keep_for_engine(&self, tail: &Tail) -> bool {
         let is_engines = tail.state.borrow().is_writer && tail.state.borrow().file.is_some();
-        let doubt = tail.doubt.borrow();
-        let Some(doubt) = doubt.as_ref().filter(|doubt| is_engines && doubt.deleted.is_none()) else {
-            return false;
-        };
-        let problem = Problem::new(
-            ProblemKind::GrowingFileBehind,
-            "most voters lack this growing file of the node's engine; they never got it, or it was deleted \
-             without this node",
-            "let the engine open the file, which copies it to them; if it was deleted, remove it and restart the node",
-        );
-        doubt.problems.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
-        true
+        let stays = is_engines && tail.doubt.borrow().as_ref().is_some_and(|doubt| doubt.deleted.is_none());
+        if stays {
+            self.tell_doubt(
+                tail,
+                "most voters lack this growing file of the node's engine; they never got it, or it was deleted \
+                 without this node",
+                "let the engine open the file, which copies it to them; if it was deleted, remove it and restart \
+                 the node",
+            );
+        }
+        stays
+    }
+
+    fn tell_doubt(&self, tail: &Tail, what: &str, remedy: &str) {
+        let problem = Problem::new(ProblemKind::GrowingFileBehind, what, remedy);
+        if let Some(doubt) = &*tail.doubt.borrow() {
+            doubt.problems.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
+        }
     }
 
     fn doubted(&self) -> Vec<Rc<Tail>> {

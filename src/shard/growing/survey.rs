@@ -42,14 +42,17 @@ pub(super) struct Copies {
     partial: BTreeSet<NodeId>,
     /// Whether some member has bytes of which it does not know that a majority has them.
     is_unconfirmed: bool,
+    /// Whether some member has a copy that an earlier version has left without an entry.
+    pub(super) is_unlisted: bool,
 }
 
-/// Flags of a copy in a list. All but the first exist for listed files only.
+/// Flags of a copy in a list. All but the first and the last exist for listed files only.
 const IS_WRITTEN: u8 = 1;
 const WRITES: u8 = 2;
 const IS_PARTIAL: u8 = 4;
 const IS_UNCONFIRMED: u8 = 8;
 const HAS_ENGINE: u8 = 16;
+const IS_UNLISTED: u8 = 32;
 
 /// Copy of a growing file, as a member lists it.
 struct Listed {
@@ -141,6 +144,7 @@ impl Tails {
                 copies.has_engine |= flags & HAS_ENGINE != 0;
                 copies.writers.extend((flags & WRITES != 0).then_some(node));
                 copies.is_unconfirmed |= flags & IS_UNCONFIRMED != 0;
+                copies.is_unlisted |= flags & IS_UNLISTED != 0;
                 copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
             }
         }
@@ -240,6 +244,7 @@ fn listed(tail: &Tail) -> Listed {
         | flag(WRITES, tail.writes())
         | flag(IS_UNCONFIRMED, state.listing.is_some() && state.majority() < state.durable)
         | flag(HAS_ENGINE, has_engine)
+        | flag(IS_UNLISTED, state.listing.is_none())
         | flag(IS_PARTIAL, state.is_partial());
     let path = tail.path.as_str().to_owned();
     Listed { path, reach: state.copy.history.prefix(state.durable).rank(), flags }

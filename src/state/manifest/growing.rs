@@ -247,12 +247,6 @@ impl State {
         &self.growing.aim
     }
 
-    /// Returns whether a file was ever opened by a command.
-    #[must_use]
-    pub fn lists_growing(&self) -> bool {
-        self.growing.last_epoch > 0
-    }
-
     /// Returns whether the last applied entry has changed a growing file or the aim.
     #[must_use]
     pub fn has_changed_growing(&self) -> bool {

@@ -4,7 +4,7 @@ use ringway::admin::members::MemberRole;
 use ringway::digest::{Kernel, chunk_digest};
 use ringway::growing_rules::{Ballot, Copy, History, TailRecord, Term};
 use ringway::limits::TAIL_SLOT_BYTES;
-use ringway::{Nanos, NodeId, ShardId};
+use ringway::{Nanos, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;
@@ -101,6 +101,32 @@ fn an_engine_adopts_a_file_while_a_voter_is_away() {
         tails.plant(THIRD, &log(3), millis(100));
         tails.cluster.go_on(secs(5))?;
         tails.opens_with(THIRD, &log(5))
+    });
+}
+
+/// The node with a copy said that the file was gone, and a backup from the other one left it out in silence.
+#[test]
+fn a_file_that_waits_for_a_voter_is_neither_gone_nor_left_out() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut tails = Tails::idle(3, seed)?;
+        let other = tails.shard(SECOND).open_tail("other", TailOptions::default());
+        let _other = tails.cluster.answer_of(other)?.expect("it opens");
+        tails.plant(THIRD, &log(3), secs(3600));
+        tails.plant(WRITER, &log(3), millis(100));
+        tails.cluster.go_on(secs(15))?;
+        assert!(tails.reports(WRITER, BEHIND, PATH));
+        let listed = tails.shard(WRITER).admin().growing_files(secs(5));
+        assert!(tails.cluster.answer_of(listed)?.expect("a majority runs").iter().any(|path| path == PATH));
+        let removed = tails.shard(WRITER).admin().remove_tail(PATH, secs(2));
+        assert!(tails.cluster.answer_of(removed)?.is_err());
+        let shard = tails.cluster.shard(SECOND, ShardId(0)).expect("it runs");
+        let until = tails.cluster.sim.now().plus(secs(5));
+        let (_, ends) = tails.cluster.sim.block_on(SECOND, async move {
+            let now = shard.tails.growing_now(false, until).await.expect("a majority runs");
+            shard.tails.growing_ends(now, |_| false).await
+        });
+        assert!(ends.iter().any(|end| end.path == PATH && end.absent.is_some()), "{ends:?}");
+        Ok(())
     });
 }
 
