@@ -123,7 +123,7 @@ impl EngineAdmin<'_> {
     }
 
     /// Gives the lease of one shard a rule of its own, whether the cluster's lease is on or off. With the mode `Off`,
-    /// the shard has the cluster's rule again. Needs level 11 of the cluster.
+    /// the shard has the cluster's rule again.
     pub fn set_shard_lease(
         self,
         shard: ShardId,
@@ -135,7 +135,7 @@ impl EngineAdmin<'_> {
     }
 
     /// Hands the lease of one shard over to another of its holders, or to the best one. The lease stays there, even if
-    /// the primary holds the shard too. The shard must be placed, or have a rule of its own. Needs level 11.
+    /// the primary holds the shard too. The shard must be placed, or have a rule of its own.
     pub fn hand_shard_lease_over(
         self,
         shard: ShardId,
@@ -147,8 +147,7 @@ impl EngineAdmin<'_> {
     }
 
     /// Sends a request to the program that runs another member, which gets it from [`next_read`](Self::next_read). The
-    /// request is sent once, and needs no lease. `ringway node` reaches the shards of other nodes this way. Needs level
-    /// 6 of the cluster.
+    /// request is sent once, and needs no lease. `ringway node` reaches the shards of other nodes this way.
     pub fn read_at(
         self,
         member: NodeId,
@@ -179,7 +178,7 @@ impl EngineAdmin<'_> {
     }
 
     /// Returns the shards for buckets. The first call in a cluster fixes them for good: to these, or to all without an
-    /// engine's directory. Needs level 15 of the cluster.
+    /// engine's directory.
     pub fn fix_bucket_shards(
         self,
         shards: Option<Vec<ShardId>>,

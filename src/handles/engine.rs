@@ -318,8 +318,8 @@ impl EngineAdmin<'_> {
     }
 
     /// Returns the random id of the cluster's founding. It outlasts every change of members and every recovery. A
-    /// cluster that is founded again from the same configuration has another one. Returns `None` below level 9, and
-    /// until this node has learnt the id.
+    /// cluster that is founded again from the same configuration has another one. Returns `None` until this node
+    /// has learnt the id.
     pub fn founding(self) -> Reply<Option<ClusterId>> {
         read_control(self.engine.first_core(), |control| control.group.machine().borrow().founding())
     }

@@ -58,8 +58,7 @@ impl Follower {
     }
 
     /// Reads only bytes that a majority of the voters has durably. No failure takes such bytes back, so the reader gets
-    /// [`FollowError::Gap`] only after the engine has cut them off or an operator has accepted their loss. Needs
-    /// level 10.
+    /// [`FollowError::Gap`] only after the engine has cut them off or an operator has accepted their loss.
     #[must_use]
     pub fn durable(mut self) -> Self {
         self.request.is_durable = true;

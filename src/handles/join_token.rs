@@ -283,7 +283,7 @@ impl EngineAdmin<'_> {
     }
 }
 
-/// Returns an invitation with one more line, which older nodes skip. `attach` learns whether the token comes from the
+/// Returns an invitation with one more line. `attach` learns whether the token comes from the
 /// current secret.
 ///
 /// # Errors

@@ -24,7 +24,7 @@ impl ClusterKeys<'_> {
         ask_control(self.0.first_core(), async move |control| Ok(changed_keys(control, after).await))
     }
 
-    /// Adds or removes a key. Needs level 19 of the cluster.
+    /// Adds or removes a key.
     pub fn change(self, change: KeyChange, within: Nanos) -> Reply<(), DutyError> {
         ask_control(self.0.first_core(), async move |control| {
             Box::pin(change_key(control, change, within)).await

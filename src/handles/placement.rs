@@ -28,8 +28,7 @@ impl EngineAdmin<'_> {
         self.ask_placement(Some(change))
     }
 
-    /// Changes the rules of placement. The call answers when the change is committed; the shards move afterwards. Needs
-    /// level 6 of the cluster.
+    /// Changes the rules of placement. The call answers when the change is committed; the shards move afterwards.
     pub fn set_placement(self, change: PlacementChange, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
         let timeout = timeout.into();
         ask_control(self.engine.first_core(), async move |control| {
@@ -38,7 +37,7 @@ impl EngineAdmin<'_> {
     }
 
     /// Keeps a shard on a node. The call answers when the pin is committed; the shard moves afterwards.
-    /// [`placement`](Self::placement) shows the pins, and why one is not obeyed. Needs level 11 of the cluster.
+    /// [`placement`](Self::placement) shows the pins, and why one is not obeyed.
     pub fn pin_shard(self, shard: ShardId, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
         self.assign(shard, node, true, timeout.into())
     }
@@ -92,7 +91,7 @@ impl EngineAdmin<'_> {
     /// keeps their files and reports them.
     ///
     /// Without [`confirmed`](ShardRecoveryOptions::confirmed) the call only reports. Otherwise it answers when the
-    /// shard has a leader again. Needs level 11 of the cluster, and a majority of the cluster group.
+    /// shard has a leader again. Needs a majority of the cluster group.
     pub fn recover_shard(
         self,
         shard: ShardId,

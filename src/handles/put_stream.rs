@@ -25,7 +25,7 @@ impl PutStream {
     /// Begins a content of this length, if that is known.
     ///
     /// # Errors
-    /// `NeedsLevel` below level 16, and `NotHolder` if another node has the writer lease.
+    /// `NotHolder` if another node has the writer lease.
     pub fn begin(shard: &Shard, expected_bytes: Option<u64>) -> Reply<Self, ChangeError> {
         Self::open(shard.clone(), StreamSource::Writes { expected_bytes })
     }

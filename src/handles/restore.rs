@@ -48,7 +48,7 @@ pub struct RestoredObject {
     pub labels: Vec<(String, String)>,
     /// Segment that the object replaces. Without one, the path has to be free.
     pub replaces: Option<String>,
-    /// Root of the content's digest tree, in hexadecimal. An older program does not tell it.
+    /// Root of the content's digest tree, in hexadecimal.
     pub root: Option<String>,
 }
 

@@ -86,19 +86,19 @@ impl Shard {
 
 impl ShardAdmin<'_> {
     /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
-    /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
+    /// engine has the file, it deletes that by itself. Returns false if the shard has no such file.
     pub fn remove_tail(self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
         self.shard.end_tail(path.into(), true, timeout.into())
     }
 
-    /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
+    /// Returns the paths of the shard's growing files, as the leader knows them.
     pub fn growing_files(self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
         let timeout = timeout.into();
         self.shard.ask(async move |shard| Box::pin(shard.tails.growing_files(timeout)).await)
     }
 
     /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
-    /// the end of the copy, up to which a follower then reads without waiting. Needs level 10.
+    /// the end of the copy, up to which a follower then reads without waiting.
     pub fn catch_up_tail(
         self,
         path: impl Into<String>,

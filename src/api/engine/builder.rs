@@ -289,7 +289,7 @@ impl Builder {
 
     /// Sets the number of nodes that hold each shard, for a cluster that has had no such number yet. Every node should
     /// have the same value. Later, [`EngineAdmin::set_placement`](crate::admin::EngineAdmin::set_placement)
-    /// changes the number. Without it, every node holds every shard. It takes effect when the cluster has level 6.
+    /// changes the number. Without it, every node holds every shard.
     #[must_use]
     pub fn copies(self, copies: u32) -> Self {
         Self { first_copies: copies, ..self }
@@ -297,13 +297,13 @@ impl Builder {
 
     /// Asks the cluster to keep these shards on this node, because its engine writes them. The node withdraws the
     /// request when it is opened without them. An [operator's pins](super::EngineAdmin::pin_shard) are independent, and
-    /// come first. The request takes effect when the cluster has level 11.
+    /// come first.
     #[must_use]
     pub fn pin_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
         Self { assigned: shards.into_iter().collect(), ..self }
     }
 
-    /// Tells the cluster that this node can make cuts of these shards' directories. From level 12 on, each of them has
+    /// Tells the cluster that this node can make cuts of these shards' directories. Each of them then has
     /// a writer lease that only such nodes get, and is placed among them. Opening the node without a shard undoes that.
     #[doc(hidden)]
     #[must_use]

@@ -58,7 +58,7 @@ pub(crate) struct HoldingAnswer {
 }
 
 impl HoldingQuestion {
-    /// Returns the `remaining` that asks a holder to verify its files. An earlier build answers without that.
+    /// Returns the `remaining` that asks a holder to verify its files.
     pub(super) fn verifying(holder: NodeId, leaving: NodeId) -> Vec<NodeId> {
         vec![holder, holder, leaving]
     }

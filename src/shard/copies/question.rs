@@ -61,7 +61,7 @@ pub(crate) enum Obstacle {
     Silent,
     /// The leaving node still takes changes, or has some under way or in its queue.
     Busy,
-    /// These holders stay, and still read their files. An earlier build takes such a verdict for none.
+    /// These holders stay, and still read their files.
     Verifying(Vec<NodeId>),
 }
 

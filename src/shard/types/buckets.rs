@@ -111,13 +111,10 @@ pub struct LiveBucket {
     /// Whether a restore into the bucket has begun, and has not ended.
     pub is_restoring: bool,
     /// Most bytes of its keys and parts.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub quota_bytes: Option<u64>,
     /// Size of the parts of its open uploads.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub upload_bytes: u64,
     /// Number of its rules of expiry that are enabled.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub expiry_rules: u64,
 }
 

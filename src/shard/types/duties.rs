@@ -29,10 +29,8 @@ pub struct ClusterReport {
     pub leases: Vec<LeaseStatus>,
     /// Leases of single shards that are on: of every placed shard, and of shards with a rule of their own. The other
     /// shards have the cluster's.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub shard_leases: Vec<LeaseStatus>,
     /// Shards for the buckets of S3. Empty until the first bucket has fixed them.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub bucket_shards: Vec<u32>,
     /// Warnings for the operator.
     pub warnings: Vec<String>,
@@ -62,7 +60,6 @@ pub struct ClusterMember {
     /// State: `unknown`, `healthy`, `unhealthy`, `dead`, `joining` or `leaving`.
     pub state: String,
     /// Whether the node is drained, and is not being removed. Its state is `leaving` in both cases.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub is_drained: bool,
     /// Time since the state last changed, in seconds.
     pub state_seconds: u64,
@@ -89,10 +86,8 @@ pub struct ClusterMember {
     /// Statistics that the node's engine has told.
     pub engine: EngineStats,
     /// Whether the node has told its problems.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub tells_problems: bool,
     /// Problems of the node.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub problems: Vec<Problem>,
 }
 
@@ -140,13 +135,10 @@ pub struct LeaseStatus {
     /// Longest time of a switchover in milliseconds.
     pub hand_over_millis: u32,
     /// Shard of the lease. `None` for the cluster's.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub shard: Option<u32>,
     /// Whether the shard has a rule of its own, and not the cluster's.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub has_own_rule: bool,
     /// Reason why no node can do the work in the shard now.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub vacancy: Option<String>,
 }
 

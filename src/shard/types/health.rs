@@ -31,10 +31,8 @@ pub struct ShardHealth {
     /// Log index of the version that readers have.
     pub readable: Option<u64>,
     /// Number of open uploads in parts.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub uploads: u64,
     /// Bytes of the parts of uploads.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub upload_bytes: u64,
 }
 

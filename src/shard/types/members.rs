@@ -139,14 +139,11 @@ pub struct HeardStatus {
     pub heard: bool,
     /// Time since `heard` last changed, in seconds.
     pub seconds: u64,
-    /// Version of the member's program. `None` until the member has sent it; older builds never do.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// Version of the member's program. `None` until the member has sent it.
     pub version: Option<String>,
     /// Bytes that the member may still write to the disk of its data root, as it last announced.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub disk_free: Option<u64>,
     /// Size of the member's disk in bytes.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub disk_total: Option<u64>,
 }
 

@@ -49,7 +49,6 @@ pub struct PlacedShard {
     /// Reason for which the replicas are not as the rules demand. `None` if they are.
     pub waits_for: Option<String>,
     /// Pins that keep the shard on nodes, in order of their nodes.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub pins: Vec<PlacedPin>,
 }
 

@@ -1,6 +1,4 @@
 //! Status of a node as plain values, for status pages, metrics, and the command line's JSON.
-//!
-//! An older node does not report every field. The missing ones are empty or zero.
 
 use super::registrar::RegistrarStatus;
 use super::status_counters::{
@@ -30,15 +28,11 @@ pub struct NodeStatus {
     pub groups: Vec<GroupStatus>,
     /// Shards of the node.
     pub shards: Vec<ShardStatus>,
-    /// Members of the cluster, and other nodes that are still in a group. Empty if an older node reports.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// Members of the cluster, and other nodes that are still in a group.
     pub members: Vec<MemberStatus>,
-    /// Connections with other nodes, of all cores. Empty if an older node reports.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// Connections with other nodes, of all cores.
     pub connections: Vec<ConnectionStatus>,
-    /// Limits of bytes per second: first both directions of the node, then those of shards that have a limit. Empty if
-    /// an older node reports.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// Limits of bytes per second: first both directions of the node, then those of shards that have a limit.
     pub rates: Vec<RateStatus>,
 }
 
@@ -52,7 +46,6 @@ pub struct CoreStatus {
     pub backend: String,
     /// Runtime that drives the core: `pinned` for a thread of its own, `tokio-uring` or `glommio`. Empty if an older
     /// node reports.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub host: String,
     /// Release of the kernel.
     pub kernel: String,
@@ -66,16 +59,12 @@ pub struct CoreStatus {
     pub buffers_free: u16,
     /// Number of buffers that are registered with the ring: all, or none if the system refused it. A finding has the
     /// reason.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub buffers_registered: u16,
     /// Size of each buffer.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub buffer_bytes: u64,
     /// Payload sent since the node started, on all of the core's connections, including closed ones.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub sent: Sent,
     /// Counters of the core's connections.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub transport: TransportStatus,
 }
 
@@ -182,7 +171,6 @@ pub struct ShardStatus {
     /// Payload bytes received since the node started.
     pub bytes_fetched: u64,
     /// Number of these bytes that other cores of the node have received and written.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub bytes_lent: u64,
     /// Payload bytes served since the node started.
     pub bytes_served: u64,
@@ -196,29 +184,22 @@ pub struct ShardStatus {
     /// once.
     pub direct: bool,
     /// Whether this is configured, by `direct` under `[transfer]`.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub direct_asked: bool,
     /// Whether engines' files are kept by hard links. False if a link was refused: the files are then held open
     /// instead.
     pub links: bool,
     /// Lag of the shard on this node.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub lag: LagStatus,
     /// Counters of the shard's transfers.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub transfers: TransferStatus,
     /// Counters of this node's own proposals.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub proposals: ProposalStatus,
-    /// State of the node's registrar for the shard. Zeros if an older node reports.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// State of the node's registrar for the shard.
     pub registrar: RegistrarStatus,
     /// Number of segments that the manifest no longer has and whose files still exist here. They are in their grace
     /// time or pinned.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub leaving: u64,
-    /// Counters of the shard's checkpoints. Zeros if an older node reports.
-    #[cfg_attr(feature = "serde", serde(default))]
+    /// Counters of the shard's checkpoints.
     pub checkpoints: CheckpointStatus,
 }
 

@@ -231,13 +231,10 @@ pub struct TailStatus {
     pub path: String,
     /// Node that has opened the file last: for its engine, or as the leader that completes the copies. `None` until
     /// the file of an earlier version is adopted.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub writer: Option<u64>,
     /// Nodes on whose copies the appends count. Empty until the file of an earlier version is adopted.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub voters: Vec<u64>,
     /// Whether the manifest lists the file and this node has no copy. The sizes are then unknown, and 0.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub is_missing: bool,
     /// Whether this node's engine appends to the file.
     pub is_writer: bool,

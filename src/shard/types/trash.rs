@@ -34,7 +34,6 @@ pub struct TrashedFile {
     /// Labels that the segment had, as names and values.
     pub labels: Vec<(String, String)>,
     /// Time of the put in nanoseconds since 1970, if the segment was an object.
-    #[cfg_attr(feature = "serde", serde(default))]
     pub put_at: Option<u64>,
     /// Nodes whose trash has the file. It is empty if all have dropped it, or have not removed it yet.
     pub nodes: Vec<u64>,

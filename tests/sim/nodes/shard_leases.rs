@@ -228,13 +228,6 @@ impl Run {
         self.insist(&|engine| engine.admin().plan_member(node, PlanChange::Drained(true), secs(5)))?;
         self.insist(&|engine| engine.admin().plan_member(node, PlanChange::Priority(0), secs(5)))
     }
-
-    /// Returns the shards for which the problems of some node say that they have no writer, with the messages.
-    fn vacancies(&self) -> BTreeMap<u32, String> {
-        let problems = self.running().into_iter().flat_map(|node| self.engine(node).problems());
-        let vacant = problems.filter(|problem| problem.kind == ProblemKind::LeaseVacant);
-        vacant.filter_map(|problem| Some((problem.shard?, problem.message))).collect()
-    }
 }
 
 #[cfg(feature = "all-tests")]

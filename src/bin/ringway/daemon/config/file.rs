@@ -214,7 +214,7 @@ pub(crate) struct TrashPart {
 }
 
 impl TrashPart {
-    /// Returns whether no key is set. A file without the section is valid for older builds too.
+    /// Returns whether no key is set. A file without the section is valid for version 0.1.19 too.
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
