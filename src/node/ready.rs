@@ -2,10 +2,10 @@
 //! level and for the leaders of its shards.
 
 use super::control::membership::found::{bootstrap, is_alone_among_others, is_empty};
-use super::migrate::gate::NOT_LIFTED;
 use super::state::control::Control;
 use super::state::core_node::CoreNode;
 use super::state::founding::Founding;
+use super::state::gate::NOT_LIFTED;
 use super::state::level_keeper::ANSWER_TIMEOUT;
 use super::state::request::from_now;
 use crate::base::ids::{Nanos, ShardId};

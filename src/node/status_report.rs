@@ -70,7 +70,7 @@ pub(super) fn outside_of_cluster(node: &CoreNode) -> Vec<String> {
             };
             reasons.push(why);
         } else if !control.group.machine().borrow().is_lifted() {
-            reasons.push(super::migrate::gate::NOT_LIFTED.to_owned());
+            reasons.push(super::state::gate::NOT_LIFTED.to_owned());
         }
         let own = node.parts.config.node;
         if node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&own)) {

@@ -4,10 +4,9 @@
 //! 1. `root`: the node promises this build's level before any other write. Older builds then refuse its root, and it
 //!    refuses their connections.
 //! 2. `cluster`: a majority commits that level. A new cluster gets its level in the same way.
-//! 3. `gate`: calls wait for that entry. No other code of a running node asks for a level.
+//! 3. `state::gate`: calls wait for that entry. No other code of a running node asks for a level.
 //!
-//! Each step is one rename or one entry, so a crash leaves nothing half done. `shard::migrate` has the steps of a shard.
+//! Each step is one rename or one entry, so a crash leaves nothing half done. A shard has steps of its own.
 
 pub(super) mod cluster;
-pub(crate) mod gate;
 pub(super) mod root;

@@ -3,7 +3,7 @@
 //! - Every core has a `core_node`, made from `core_parts`, with its `open_shards`, the `admission` of peers and the
 //!   latest `placement`. Other threads reach it by a `request`.
 //! - The first core also has `control`, the context of the control plane, with `level_keeper`, `duty_keeper`,
-//!   `placing_board` and `facts`.
+//!   `placing_board` and `facts`. Its calls pass the `gate`.
 //! - All cores and the handles share the `duty_board`, which has a `section` for each shard that replicates cuts.
 
 mod absent;
@@ -15,6 +15,7 @@ pub(crate) mod duty_board;
 pub(super) mod duty_keeper;
 pub(crate) mod facts;
 pub(crate) mod founding;
+pub(super) mod gate;
 pub(super) mod generation;
 pub(super) mod generation_guard;
 pub(super) mod level_keeper;

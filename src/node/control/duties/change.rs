@@ -6,8 +6,8 @@ use super::offers::{choice, gather_offers};
 use super::send::check_member;
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::{commit_current, lease_command};
-use crate::node::migrate::gate;
 use crate::node::state::control::Control;
+use crate::node::state::gate;
 use crate::raft::CommandFormat;
 use crate::shard::types::duties::{DutyChange, DutyError, PlanChange};
 use crate::state::cluster::{

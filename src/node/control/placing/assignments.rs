@@ -4,8 +4,8 @@
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::question::propose_v11;
-use crate::node::migrate::gate;
 use crate::node::state::control::Control;
+use crate::node::state::gate;
 use crate::raft::Group;
 use crate::shard::types::duties::DutyError;
 use crate::state::cluster::{AssignmentCommand, ClusterState, CommandV11, Outcome, Refusal};

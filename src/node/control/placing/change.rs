@@ -7,8 +7,8 @@ use std::cell::Cell;
 
 use crate::base::ids::{LogIndex, Nanos};
 use crate::node::control::question::{commit_as, commit_current};
-use crate::node::migrate::gate;
 use crate::node::state::control::Control;
+use crate::node::state::gate;
 use crate::raft::{CommandFormat, Group};
 use crate::shard::replica::Attempt;
 use crate::shard::types::duties::DutyError;
