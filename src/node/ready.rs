@@ -46,8 +46,8 @@ pub(crate) async fn reach_cluster(control: &Control, within: Nanos) -> Result<Na
     Ok(left(until))
 }
 
-/// Waits until the shards on this core have passed the gate and have leaders. A shard that stays without one has its own
-/// problem and fails its own calls, so it does not fail the start of the others.
+/// Waits until the shards on this core have passed the gate and have leaders. A shard that stays without one has its
+/// own problem and fails its own calls, so it does not fail the start of the others.
 pub(crate) async fn reach_shards(node: &CoreNode, within: Nanos) {
     let config = &node.parts.config;
     let until = from_now(within.min(SHARDS_TIME));

@@ -59,6 +59,8 @@ fn imports(layers: &Layers, source: &Source) -> Vec<String> {
         let mut unknown = apart.flat_map(|(_, modules)| *modules);
         let is_used = |module: &&&str| path.starts_with(&module.split("::").collect::<Vec<_>>());
         let what = match (layers.get(name), unknown.find(is_used)) {
+            // The interface for C is an embedder, and takes the documented paths.
+            (None, _) if source.path.starts_with("src/api/capi/") => continue,
             (None, _) => format!("`{name}` is taken from the crate root: name its folder"),
             (Some(other), _) if other > place => format!("`{own}` uses `{name}`: imports point down only"),
             (_, Some(module)) => format!("this folder does not use `{module}`"),

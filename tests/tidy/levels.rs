@@ -27,7 +27,7 @@ const PLACES: [&str; 12] = [
 pub fn asked_for(source: &Source) -> Vec<String> {
     let path = &source.path;
     if !path.starts_with("src/")
-        || path.contains("/migrate/")
+        || path.contains("/migrate")
         || PLACES.iter().any(|one| path.starts_with(one))
     {
         return Vec::new();

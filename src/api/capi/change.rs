@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, call};
 use crate::base::ids::Nanos;
-use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability};
+use crate::{Change, ChangeError, ChangeOptions, Durability};
 
 /// Copies of a file's content that a registration waits for.
 #[repr(C)]

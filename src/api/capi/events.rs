@@ -6,8 +6,7 @@ use std::ptr;
 use super::pointers::{borrowed, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::base::ids::Nanos;
-use crate::shard::types::error::EventsError;
-use crate::shard::types::event::{EventCursor, EventKind};
+use crate::{EventCursor, EventKind, EventsError};
 
 /// Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 #[repr(C)]

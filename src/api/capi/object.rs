@@ -8,11 +8,7 @@ use super::pointers::{borrowed, bytes, freed, handle, required, store, store_byt
 use super::{Fault, RingwayEngine, RingwayResult, call};
 use crate::api::internal::repeat;
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
-use crate::handles::object::Object;
-use crate::shard::types::batch::Batch;
-use crate::shard::types::change::ChangeError;
-use crate::shard::types::condition::Condition;
-use crate::uring::block_on;
+use crate::{Batch, ChangeError, Condition, Object, block_on};
 
 /// Condition of a put. Since interface 3.
 #[repr(C)]

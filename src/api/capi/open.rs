@@ -11,16 +11,14 @@ use zeroize::Zeroizing;
 
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
+use crate::api::admin::ShardError;
+use crate::api::admin::access::Access;
+use crate::api::admin::members::BootstrapError;
+use crate::api::admin::trash::TrashRules;
 use crate::api::engine::builder::Builder;
 use crate::base::ids::{ClusterId, NodeId, ShardId};
 use crate::base::limits::BOOTSTRAP_TIMEOUT;
-use crate::handles::engine::Engine;
-use crate::handles::shard::Shard;
-use crate::shard::types::access::Access;
-use crate::shard::types::error::{BootstrapError, OpenError};
-use crate::shard::types::presence::ShardError;
-use crate::shard::types::reply::NoAnswer;
-use crate::store::segment::TrashRules;
+use crate::{Engine, NoAnswer, OpenError, Shard};
 
 /// Description of a node that is not open yet.
 pub struct RingwayConfig {

@@ -9,9 +9,7 @@ use std::vec;
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::base::ids::{LogIndex, Nanos};
-use crate::handles::view::View;
-use crate::shard::types::error::{LocateError, ViewError};
-use crate::shard::types::lookup::{FindCursor, SegmentFilter, SegmentInfo};
+use crate::{FindCursor, LocateError, SegmentFilter, SegmentInfo, View, ViewError};
 
 /// Complete version of a shard, whose files stay while the view exists.
 pub struct RingwayView {

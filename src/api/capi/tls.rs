@@ -6,9 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::open::change;
 use super::pointers::{borrowed, locked, text};
 use super::{Fault, RingwayConfig, RingwayEngine, RingwayResult, call};
+use crate::api::admin::access::{CertificateRole, Certificates};
 use crate::base::config::TlsMode;
-use crate::net::auth::{CertificateRole, Certificates};
-use crate::uring::block_on;
+use crate::block_on;
 
 /// Rule for connections without TLS.
 #[repr(C)]

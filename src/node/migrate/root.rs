@@ -33,7 +33,7 @@ async fn has_no_cluster(root: &Dir) -> bool {
             let group = StoppedGroup::<ClusterState>::peek(&dir, GroupId::CLUSTER).await;
             group.is_ok_and(|group| group.into_machine().cluster().is_none())
         }
-        Err(errno) => errno == Errno::NO_ENTRY,
+        Err(errno) => errno == Errno::NOT_FOUND,
     }
 }
 

@@ -112,7 +112,7 @@ pub enum OpenError {
     /// The cluster has other members, and the builder would found a second one on an empty root.
     #[error("the cluster has other members: {FOUNDS_ALONE}")]
     FoundsAlone,
-    /// The root is older than version 0.1.19, and its lift would shut out a member that still runs. Nothing was changed.
+    /// The root is older than version 0.1.19, and its lift would shut out a running member. Nothing was changed.
     #[error(
         "node {node} runs an older version, and this data root is older than version 0.1.19; stop all nodes and \
          start them with this version, or first upgrade to 0.1.19 and run `ringway members raise-level` there"

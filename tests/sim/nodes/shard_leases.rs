@@ -8,7 +8,7 @@ use ringway::admin::duties::{
 };
 use ringway::admin::members::PlacementChange;
 use ringway::cluster::{ClusterState, LeaseId, ReplicaState};
-use ringway::status::{ClusterEvent, GroupId, ProblemKind};
+use ringway::status::{ClusterEvent, GroupId};
 use ringway::uring::Errno;
 use ringway::{
     Change, ChangeError, ChangeOptions, Committed, Durability, Engine, EnqueueError, Nanos, NewSegment,

@@ -1,5 +1,5 @@
-//! Rolling upgrades. Nodes that act as the last release are replaced one by one, and some of them go back. The level may be raised at
-//! any moment, while nodes fail. Such a node must never take part in a cluster of the new level.
+//! Rolling upgrades. Nodes that act as the last release are replaced one by one, and some of them go back. The level
+//! may be raised at any moment, while nodes fail. Such a node must never take part in a cluster of the new level.
 
 use std::cell::{Cell, RefCell};
 

@@ -121,7 +121,8 @@ fn a_file_that_waits_for_a_voter_is_neither_gone_nor_left_out() {
         assert!(tails.cluster.answer_of(removed)?.is_err());
         let shard = tails.cluster.shard(SECOND, ShardId(0)).expect("it runs");
         let until = tails.cluster.sim.now().plus(secs(5));
-        let (_, ends) = tails.cluster.sim.block_on(SECOND, async move {
+        let core = tails.cluster.sim.core(SECOND, 0);
+        let (_, ends) = tails.cluster.sim.block_on(&core, async move {
             let now = shard.tails.growing_now(false, until).await.expect("a majority runs");
             shard.tails.growing_ends(now, |_| false).await
         });

@@ -171,8 +171,8 @@ fn run_once(
     outcome(ended.and_then(|ended| hosted.map(|()| ended)), finished)
 }
 
-/// Opens the node, unless that would create a root in place of one whose disk is not mounted. Returns `None` if the node
-/// is told to stop first.
+/// Opens the node, unless that would create a root in place of one whose disk is not mounted. Returns `None` if the
+/// node is told to stop first.
 fn open(
     host: Host,
     config: &Path,
