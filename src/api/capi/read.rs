@@ -8,8 +8,9 @@ use std::vec;
 
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
+use crate::api::internal::FindCursor;
 use crate::base::ids::{LogIndex, Nanos};
-use crate::{FindCursor, LocateError, SegmentFilter, SegmentInfo, View, ViewError};
+use crate::{LocateError, SegmentFilter, SegmentInfo, View, ViewError};
 
 /// Complete version of a shard, whose files stay while the view exists.
 pub struct RingwayView {

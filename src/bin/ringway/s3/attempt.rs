@@ -34,8 +34,8 @@ pub(super) enum Token {
     Unique(String),
     /// The first attempt of an SDK, with the number of its request.
     First(String, u64),
-    /// Any further attempt of an SDK.
-    Later(String),
+    /// Any further attempt of an SDK. Version 0.1.15 has stored the receipt of such a call under `former`.
+    Later { token: String, former: String },
 }
 
 impl Attempt {
@@ -61,16 +61,17 @@ impl Attempt {
         if call.head.header(INVOCATION).is_none() {
             return Self { token: (!is_plain).then(|| Token::Unique(of_path())), ..Self::plain(call) };
         }
+        let former = of_path();
         let tags =
             [&conditions.matches, &conditions.none_matches].map(|tag| tag.as_deref().unwrap_or_default());
-        let token = digest_of(&[&of_path(), call.head.method.as_str(), tags[0], tags[1], &asked()]);
+        let token = digest_of(&[&former, call.head.method.as_str(), tags[0], tags[1], &asked()]);
         let number = call.head.header("amz-sdk-request").and_then(attempt_in);
         // A receipt is not enough: another attempt may come straight, or succeed without a change.
         let turn = number.map(|number| (token.clone(), number));
         let needs_receipt = !is_plain || call.relayed.is_some() || may_take_long(call);
         let token = needs_receipt.then(|| match number {
             Some(1) => Token::First(token, number_of(&call.request)),
-            _ => Token::Later(token),
+            _ => Token::Later { token, former },
         });
         Self { token, turn, ..Self::plain(call) }
     }
@@ -121,7 +122,7 @@ impl Attempt {
             None => batch,
             Some(Token::Unique(token)) => batch.once(token),
             Some(Token::First(token, request)) => batch.once_as_attempt(token, Some(*request)),
-            Some(Token::Later(token)) => batch.once_as_attempt(token, None),
+            Some(Token::Later { token, .. }) => batch.once_as_attempt(token, None),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use ringway::{Batch, ChangeError, Condition, LocateError, LogIndex, SegmentInfo, Shard, repeat};
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, Token};
 use super::call::Call;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
@@ -43,6 +43,12 @@ impl<'a> Change<'a> {
         &self,
         make: impl Fn() -> F,
     ) -> Result<bool> {
+        if let Some(former) = self.under_former_token() {
+            match Box::pin(former.is_recorded(&make)).await {
+                Ok(false) | Err(ChangeError::Refused { .. }) => {}
+                recorded => return Ok(recorded?),
+            }
+        }
         let path = self.path;
         let conditions = self.conditions;
         let absent = Condition::not_registered(path);
@@ -73,10 +79,23 @@ impl<'a> Change<'a> {
 
     /// Fails before any work on a content, if a condition does not hold and no earlier attempt explains that.
     pub(super) async fn check_early(&self) -> Result<()> {
-        match check_conditions(self.shard, self.path, self.conditions).await {
-            Err(refusal) if self.earlier().await?.is_none() => Err(refusal),
-            Ok(()) | Err(_) => Ok(()),
+        let Err(refusal) = check_conditions(self.shard, self.path, self.conditions).await else {
+            return Ok(());
+        };
+        let former = self.under_former_token();
+        for change in [Some(self), former.as_ref()].into_iter().flatten() {
+            if change.earlier().await?.is_some() {
+                return Ok(());
+            }
         }
+        Err(refusal)
+    }
+
+    /// Returns a conditional change as a stored receipt may name it. A client's attempts may span a lift.
+    fn under_former_token(&self) -> Option<Self> {
+        let Some(Token::Later { former, .. }) = &self.attempt.token else { return None };
+        let attempt = Attempt { token: Some(Token::Unique(former.clone())), ..self.attempt.clone() };
+        (!self.conditions.are_none()).then_some(Self { attempt, ..*self })
     }
 
     /// Returns the index at which an earlier attempt has given the path a content, if one has.
