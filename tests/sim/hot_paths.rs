@@ -29,7 +29,7 @@ const RECORDED: [(&str, u64); 7] = [
     ("chunks_received", 2_933),
     ("small_files_received", 12_996),
     ("small_files_pulled", 10_939),
-    ("small_files_registered", 26_303),
+    ("small_files_registered", 29_821),
 ];
 
 #[test]

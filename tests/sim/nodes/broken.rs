@@ -121,7 +121,7 @@ fn elections(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
     seeds::campaign(Seeds::one_of(1..=1), elections);
-    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 1, elections);
+    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 2, elections);
     assert!(what.contains("leads and so does"), "seed {seed}: {what}");
 }
 

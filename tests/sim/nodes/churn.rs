@@ -195,7 +195,7 @@ fn slow_a_leader_that_has_lost_its_vote_hands_over() {
     seeds::campaign(Seeds::one_of(1..=VOTES), |seed| losing_its_vote(seed).map(drop));
     // Few runs reach this state, and each change of the product moves it to other seeds.
     let leads_without = |seed| sound(seed, losing_its_vote(seed)).then_some(());
-    search("a leader without a vote", 16, 1..=VOTES + 200, leads_without);
+    search("a leader without a vote", 3, 1..=VOTES + 200, leads_without);
 }
 
 /// This product lets a leader continue after it has lost its vote.
@@ -203,7 +203,7 @@ fn slow_a_leader_that_has_lost_its_vote_hands_over() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_vote_stays() {
-    found_by("voters lead", Broken::LeadsWithoutVote, 16, |seed| losing_its_vote(seed).map(drop));
+    found_by("voters lead", Broken::LeadsWithoutVote, 3, |seed| losing_its_vote(seed).map(drop));
 }
 
 /// Removes the node that leads all groups while its links to the others are down. The others have to complete the

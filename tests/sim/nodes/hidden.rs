@@ -1,5 +1,7 @@
 //! Hidden segments that the large puts of earlier versions have left. The scenes propose the entries of such a put.
 
+use std::panic::catch_unwind;
+
 use ringway::broken::Broken;
 use ringway::manifest::{
     Batch, Command, CommandV7, CommandV13, NO_ORIGIN, Operation, Registration, Tier, hidden_path,
@@ -16,7 +18,7 @@ use super::host::three;
 use super::ledger::{file, root_of};
 use super::registrar::founded;
 use super::workload::content;
-use super::{secs, seeds};
+use super::{millis, secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
 
@@ -117,4 +119,16 @@ fn the_hidden_segment_of_an_unfinished_put_is_deleted_by_its_origin_or_by_the_le
         assert!(!put.is_listed());
         Ok(())
     });
+}
+
+/// A replayed entry began a task, which panicked because the shard had no group yet.
+#[test]
+fn a_task_that_the_replay_begins_waits_for_the_start() {
+    let replay = |broken| {
+        let mut put = with(Broken::ObjectLeftoversKept, || Put::begin(1))?;
+        put.cluster.kill(put.others[1], millis(10));
+        with(broken, || put.cluster.go_on(secs(2)))
+    };
+    replay(Broken::ObjectLeftoversKept).expect("the node starts");
+    assert!(catch_unwind(|| replay(Broken::TasksBeforeStart)).is_err());
 }

@@ -103,7 +103,7 @@ fn a_node_that_wakes_commits_no_repeated_attempt_and_moves_no_time_back() {
 fn slow_a_late_attempt_and_a_time_that_falls_are_found() {
     use ringway::broken::Broken;
     super::broken::found_by("late_attempt", Broken::LaterAttemptIgnored, 1, scene);
-    super::broken::found_by("object_times", Broken::ObjectTimeFalls, 1, scene);
+    super::broken::found_by("object_times", Broken::ObjectTimeFalls, 2, scene);
 }
 
 /// The first large puts of a shard are below its floor, and every tenth small one is superseded.

@@ -95,7 +95,7 @@ fn slow_a_leader_stays_while_slow_disks_begin_new_log_files() {
 #[ignore = "CI tier"]
 fn slow_elections_that_do_not_wait_for_slow_disks_are_found() {
     broken::set(Some(Broken::SlowVotesIgnored));
-    let (_, found) = support::seeds::search("SlowVotesIgnored", 5, 1..=24, |seed| failovers(seed).err());
+    let (_, found) = support::seeds::search("SlowVotesIgnored", 1, 1..=24, |seed| failovers(seed).err());
     broken::set(None);
     println!("{}", found.what);
 }

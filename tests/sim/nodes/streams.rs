@@ -505,7 +505,7 @@ fn slow_a_confirmation_from_before_a_sweep_counts_for_no_entry_after_it() {
         scene.cluster.sim.cut(one, other);
         scene.cluster.go_on(secs(15))?;
         // The next request for a confirmation waits behind a large put, and the entry does not.
-        scene.others.into_iter().for_each(|node| scene.cluster.sim.link(scene.writer, node).rate = 2);
+        scene.others.into_iter().for_each(|node| scene.cluster.sim.link(scene.writer, node).rate = 1);
         drop(scene.shard.put("ahead", scene.chance.bytes(4 * MIB)));
         scene.cluster.go_on(millis(300))?;
         scene.cluster.answer_of(scene.shard.put("kept", stream.content()))?.expect("all nodes run");

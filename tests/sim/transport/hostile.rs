@@ -86,7 +86,7 @@ fn admission_is_decided_by_the_proven_identity() {
         incarnation: Incarnation([3; 16]),
         role: Role::Node,
         dialled: false,
-        version: 2,
+        version: 3,
     };
     assert_eq!(*seen.borrow(), [expected]);
 }
@@ -152,7 +152,7 @@ fn a_version_that_is_not_spoken_is_refused_with_its_code() {
     let stranger = pair.node(3);
     let core = pair.core(stranger, 0);
     let ended = pair.block_on(&core, async move {
-        let newer = Claims { versions: (3, 9), ..Claims::default() };
+        let newer = Claims { versions: (4, 9), ..Claims::default() };
         let framed = Claims { frame_version: 2, ..Claims::default() };
         let spoken = Claims { versions: (1, 9), ..Claims::default() };
         [

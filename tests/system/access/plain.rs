@@ -153,12 +153,12 @@ fn a_command_sends_no_token_in_plain_to_a_port_that_wants_tls() {
     assert_eq!(printed(&output), "");
 }
 
-/// Founds three nodes beyond loopback at a level, and stops them. Their configurations then begin with `head`.
+/// Founds three nodes beyond loopback as the last release, and stops them. Their files then begin with `head`.
 #[cfg(feature = "all-tests")]
-fn stopped_at(level: u32, head: &str) -> Option<(Net, Fleet)> {
+fn stopped(head: &str) -> Option<(Net, Fleet)> {
     let (net, spaces) = network(3)?;
     let at = net.addresses();
-    let mut fleet = Fleet::known_as(&at, &at, spaces).at_level(level);
+    let mut fleet = Fleet::known_as(&at, &at, spaces).at_level(19);
     certs(&fleet.root, &["--node", "1", "--node", "2", "--node", "3"]);
     fleet.found();
     for node in 1..=3 {
@@ -197,7 +197,7 @@ fn start_refused(fleet: &Fleet, node: u64, why: &str) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_of_level_19_keeps_its_plain_links_and_rises_once_each_member_has_tls_or_the_permission() {
-    let Some((_net, mut fleet)) = stopped_at(19, "") else { return };
+    let Some((_net, mut fleet)) = stopped("") else { return };
     (1..=3).for_each(|node| fleet.start(node));
     fleet.all_ready();
     replicate(&fleet, "kept", b"plain", &[]);
@@ -233,7 +233,7 @@ fn slow_a_cluster_of_level_19_keeps_its_plain_links_and_rises_once_each_member_h
 #[test]
 #[ignore = "CI tier"]
 fn slow_unused_certificates_of_level_19_accept_plain_links_until_every_member_uses_tls() {
-    let Some((_net, mut fleet)) = stopped_at(19, FILES) else { return };
+    let Some((_net, mut fleet)) = stopped(FILES) else { return };
     let mode = |fleet: &Fleet, node| fleet.told(node, &["status"])["access"]["tls"].clone();
     // Version 0.1.19 has never read these files.
     set_head(&fleet, 3, &format!("{PERMISSION}\n{}", FILES.replace("node-NODE", "absent")));
@@ -264,8 +264,14 @@ fn slow_unused_certificates_of_level_19_accept_plain_links_until_every_member_us
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_older_root_and_a_new_disk_are_refused_with_their_steps() {
-    let Some((_net, fleet)) = stopped_at(18, "") else { return };
+    let Some((_net, fleet)) = stopped("") else { return };
     let root = fleet.root.join("node-1");
+    // The identity gets the promise of level 15, and its checksum.
+    let mut identity = fs::read(root.join("identity")).expect("it is there");
+    identity[8] = 15;
+    let checksum = crc32fast::hash(&identity[..64]);
+    identity[64..].copy_from_slice(&checksum.to_le_bytes());
+    fs::write(root.join("identity"), identity).expect("it is written");
     let listing = || {
         let mut find = std::process::Command::new("find");
         printed(&find.arg(&root).args(["-printf", "%p %s %C@\n"]).output().expect("it runs"))

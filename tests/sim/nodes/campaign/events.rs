@@ -199,7 +199,9 @@ impl Run {
             let raised =
                 run.cluster.host(run.any_member(SHARD)).engine().map(|one| one.admin().raise_level(secs(5)));
             let shard = run.any_shard();
-            run.begin_large_puts(run.any_writer(shard), shard);
+            if run.plan.has(Item::Objects) {
+                run.begin_large_puts(run.any_writer(shard), shard);
+            }
             run.load(millis(500))?;
             let answer = raised.map(|call| run.answer(call)).transpose()?;
             let is_raised = matches!(answer, Some(Ok(level)) if level == Level::BUILD.0);

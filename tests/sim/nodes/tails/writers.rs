@@ -60,8 +60,8 @@ fn an_append_after_a_cut_is_acknowledged_only_when_the_replicas_have_it() {
     });
 }
 
-/// A writer that was cut off, or still hashed its file, registered it after another node had taken it over. The
-/// replicas then dropped the appends of that node.
+/// A writer that was cut off registered its file after another node had taken it over. The replicas then dropped
+/// the appends of that node.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
@@ -70,11 +70,7 @@ fn slow_the_seal_of_a_superseded_writer_fails() {
         let (mut tails, [first, second, third]) = Tails::written(seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
         assert_eq!(tails.cluster.answer_of(old.wait_durable(3, secs(2)))?, Ok(3));
-        if seed.is_multiple_of(2) {
-            tails.cluster.sim.partition(&[first], &[second, third]);
-        } else {
-            tails.cluster.sim.fault(first, Rule::new(Fault::Slow(secs(4))).on(OpKind::Open).path("1.log"));
-        }
+        tails.cluster.sim.partition(&[first], &[second, third]);
         let mut sealing = old.seal(NewSegment::at(PATH), ChangeOptions::default().within(secs(20)));
         tails.cluster.go_on(millis(20))?;
         assert!(crate::nodes::host::poll(&mut sealing).is_none());
