@@ -161,8 +161,9 @@ lift() {
     start "$first" "$released"
     wait_for all_ready
 
-    begin_load "$released" unequal
+    # An earlier release acknowledges a file with one copy, so the node that stays away registers none before it stops.
     stop "$late"
+    begin_load "$released" unequal
     sleep 1
     end_load
     for node in "$first" "$second"; do stop "$node"; : >"$dir/node-$node.log"; done
