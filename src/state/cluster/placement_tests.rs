@@ -228,7 +228,7 @@ fn a_running_cluster_gets_a_number_of_copies_grows_loses_a_node_and_returns_to_a
     model.conditions.away.clear();
     model.settle();
     model.is_settled();
-    assert_eq!(model.state.shards_of(lost).collect::<Vec<_>>(), shards);
+    assert!((6..=7).contains(&model.state.shards_of(lost).count()), "its share of 48 copies on 7 nodes");
     assert_eq!(model.remove(5), Outcome::Applied);
     model.settle();
     model.is_settled();

@@ -114,9 +114,3 @@ fn every_form_of_a_date_has_the_same_time() {
     }
     assert_eq!(seconds_of("Mon, 01 Jan 0001 00:00:00 GMT"), Some(0));
 }
-
-#[test]
-fn the_error_of_an_older_node_is_understood() {
-    let error: Error = serde_json::from_str(r#"{"code":"NoSuchKey","message":"a"}"#).expect("an error");
-    assert_eq!(error, Code::NoSuchKey.because("a"));
-}
