@@ -6,7 +6,7 @@ use crate::base::ids::{Nanos, NodeId};
 use crate::node::state::admission::OLDER_VERSION;
 use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{ANSWER_TIMEOUT, Survey};
-use crate::raft::{Group, Member, MemberLevel};
+use crate::raft::{CallError, Group, Member, MemberLevel};
 use crate::shard::types::members::{LevelError, LowMember};
 use crate::state::cluster::{ClusterState, CommandV2, Level, Outcome, Refusal};
 use crate::uring::{Core, sleep};
@@ -79,12 +79,12 @@ pub(super) async fn check_newcomer(
 ) -> Result<(), Unfit> {
     let ask = async |promise| {
         let answer = group.level_of(node, member, promise, ANSWER_TIMEOUT).await;
-        answer.map_err(|error| Unfit::Other(error.to_string()))
+        answer.map_err(Unfit::Unanswered)
     };
     let level = group.machine().borrow().level();
     match ask(Level::FIRST).await? {
         MemberLevel { supported, .. } if supported >= level => ask(level).await.map(drop),
-        MemberLevel { obstacle, .. } => Err(obstacle.map_or(Unfit::Older, Unfit::Other)),
+        MemberLevel { obstacle, .. } => Err(obstacle.map_or(Unfit::Older, Unfit::Hindered)),
     }
 }
 
@@ -94,5 +94,7 @@ pub(super) enum Unfit {
     #[error("it {OLDER_VERSION}")]
     Older,
     #[error("{0}")]
-    Other(String),
+    Hindered(String),
+    #[error("{0}")]
+    Unanswered(CallError),
 }

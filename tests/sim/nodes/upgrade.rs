@@ -15,6 +15,7 @@ use super::checks::Found;
 use super::cluster::Cluster;
 use super::history::History;
 use super::host::{Shape, poll, three};
+use super::returning::empty;
 use super::seeds;
 use super::{millis, secs};
 use crate::simulator::SimOptions;
@@ -173,6 +174,26 @@ fn a_majority_gives_a_new_cluster_its_level_when_a_member_goes_at_the_founding()
         assert_eq!(level(&cluster), Some(Level::FIRST));
         cluster.kill(NodeId(2 + seed % 2), secs(3600));
         assert!(cluster.until(secs(20), |cluster| level(cluster) == Some(Level::BUILD))?);
+        Ok(())
+    });
+}
+
+/// The leader asked the new root for its build while its dials backed off, and so never took the node back.
+#[test]
+fn a_node_with_an_empty_disk_returns_before_the_level_has_risen() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { is_old: true, ..three() });
+        cluster.working = false;
+        assert!(cluster.until(secs(20), |cluster| cluster.is_founded())?);
+        cluster.go_on(secs(2))?;
+        let lost = NodeId(3);
+        cluster.host_mut(lost).is_old = seed.is_multiple_of(2);
+        empty(&mut cluster, lost);
+        cluster.go_on(secs(1))?;
+        assert!(cluster.until(secs(20), |cluster| {
+            let has_returned = cluster.state().is_some_and(|state| state.borrow().has_returned(lost));
+            has_returned && cluster.is_assembled()
+        })?);
         Ok(())
     });
 }

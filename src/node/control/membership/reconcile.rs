@@ -17,7 +17,7 @@ use futures_util::future::select;
 
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
-use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::limits::{DIAL_BACKOFF_MAX, PROPOSE_TIMEOUT};
 use crate::base::wire::PROTOCOL;
 use crate::net::transport::Transport;
 use crate::node::control::level::{Unfit, check_newcomer};
@@ -142,7 +142,15 @@ async fn may_record(
         return true;
     }
     admission.question(Some((id, incarnation)));
-    let checked = check_newcomer(group, id, &Member { address: record.address.clone(), incarnation }).await;
+    let member = Member { address: record.address.clone(), incarnation };
+    // The dial that has found the root was refused, so the next one has to wait.
+    let until = Core::current().now().plus(DIAL_BACKOFF_MAX).plus(DIAL_BACKOFF_MAX);
+    let checked = loop {
+        match check_newcomer(group, id, &member).await {
+            Err(Unfit::Unanswered(_)) if Core::current().now() < until => sleep(BUSY_INTERVAL).await,
+            checked => break checked,
+        }
+    };
     admission.question(None);
     let Err(why) = checked else {
         // The known root may have answered again meanwhile.
