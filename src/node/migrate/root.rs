@@ -22,19 +22,20 @@ async fn old_identity(parts: &CoreParts, root: &Dir) -> Option<Identity> {
     let config = &parts.config;
     let identity = Identity::load(root).await.ok()??;
     let identity = identity.expect(config.cluster, config.node, config.shards).ok()?;
-    // Older builds also wrote the first level into a new root.
-    let is_new = identity.level == Level::FIRST && has_no_cluster(root).await;
-    ((Level::FIRST..Level::PREVIOUS).contains(&identity.level) && !is_new).then_some(identity)
+    let is_low = (Level::FIRST..Level::PREVIOUS).contains(&identity.level);
+    (is_low && has_old_cluster(root, identity.level).await).then_some(identity)
 }
 
-async fn has_no_cluster(root: &Dir) -> bool {
-    match root.open_dir(&GroupId::CLUSTER.folder()).await {
-        Ok(dir) => {
-            let group = StoppedGroup::<ClusterState>::peek(&dir, GroupId::CLUSTER).await;
-            group.is_ok_and(|group| group.into_machine().cluster().is_none())
-        }
-        Err(errno) => errno == Errno::NOT_FOUND,
-    }
+/// Older builds also wrote the first level into a new root, and promised the level of its cluster only some time later.
+async fn has_old_cluster(root: &Dir, promised: Level) -> bool {
+    let state = match root.open_dir(&GroupId::CLUSTER.folder()).await {
+        Ok(dir) => StoppedGroup::peek(&dir, GroupId::CLUSTER).await.ok().map(StoppedGroup::into_machine),
+        Err(errno) => (errno == Errno::NOT_FOUND).then(ClusterState::new),
+    };
+    // The opening reports a log that cannot be read.
+    state.is_none_or(
+        |state| if state.cluster().is_some() { !state.is_lifted() } else { promised > Level::FIRST },
+    )
 }
 
 /// Lifts the root if it is old, and returns its lock then. The first core is open before the others begin, so they find
