@@ -152,11 +152,11 @@ fn of_members(control: &Control, problems: &mut Vec<Problem>) {
     let heard = control.heard.borrow();
     let lost = heard.iter().filter(|(_, known)| !known.is_heard && now.since(known.since) >= LOST_AFTER);
     let older = control.admission.older();
+    let outdated = lost.clone().filter(|(member, _)| older.contains(member)).map(|(member, _)| {
+        Problem::new(ProblemKind::MemberOutdated, format!("a member {OLDER_VERSION}"), "").of_node(*member)
+    });
+    problems.extend(outdated);
     problems.extend(lost.map(|(member, _)| {
-        if older.contains(member) {
-            return Problem::new(ProblemKind::MemberLost, format!("a member {OLDER_VERSION}"), "")
-                .of_node(*member);
-        }
         let remedy = format!(
             "start it on its host; if it is gone for good, run `ringway members remove --node {member}`"
         );

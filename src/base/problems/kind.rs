@@ -51,6 +51,8 @@ kinds! {
     NoLeader = "no_leader" Critical after 0,
     /// A member does not answer.
     MemberLost = "member_lost" Degraded after 0,
+    /// A member is refused, because its version is too old for the cluster.
+    MemberOutdated = "member_outdated" Degraded after 0,
     /// This node cannot dial a member, and uses connections that the member opens.
     MemberNotDialable = "member_not_dialable" Degraded after 6,
     /// The node is in no cluster yet.

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::level::commit_level;
-use crate::node::state::admission::OLDER_VERSION;
 use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{ANSWER_TIMEOUT, Answers, Survey};
 use crate::raft::{GroupRole, MemberLevel};
@@ -44,7 +43,8 @@ pub(crate) async fn lift_cluster(control: Rc<Control>) {
 /// Proposes the level once. Returns what stands in the way.
 async fn attempt(control: &Control) -> Result<(), Problem> {
     let problem = |why: &str, remedy: &str| {
-        let what = format!("the cluster takes no changes until it has level {}: {why}", Level::PREVIOUS);
+        let what =
+            format!("this node takes no changes while the cluster is below level {}: {why}", Level::PREVIOUS);
         Problem::new(ProblemKind::NotLifted, what, remedy)
     };
     let group = &control.group;
@@ -83,7 +83,9 @@ async fn choose(control: &Control, due: &Survey) -> Result<Level, String> {
         return Ok(own);
     }
     if let Some(node) = older(&answers, Level::PREVIOUS) {
-        return Err(format!("node {node} {OLDER_VERSION}"));
+        return Err(format!(
+            "node {node} runs an older version; stop all nodes, and start them with this version"
+        ));
     }
     let held = match keeper.prepare(&control.group, due).await {
         Ok(level) => return Ok(level),

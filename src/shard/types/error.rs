@@ -114,7 +114,7 @@ pub enum OpenError {
     FoundsAlone,
     /// The root is older than version 0.1.19, and its lift would shut out a running member. Nothing was changed.
     #[error(
-        "node {node} runs an older version, and this data root is older than version 0.1.19; stop all nodes and \
+        "node {node} runs an older version, and this data root is below level 19; stop all nodes and \
          start them with this version, or first upgrade to 0.1.19 and run `ringway members raise-level` there"
     )]
     OlderMember {

@@ -347,7 +347,11 @@ impl Endpoint {
     }
 
     fn document<T: DeserializeOwned>(&self, status: u16, content: &[u8]) -> Result<T, RequestError> {
-        let other = |error| format!("the answer (HTTP {status}) is not that of an admin endpoint: {error}");
+        let other = |error| {
+            format!(
+                "the answer (HTTP {status}) is not that of an admin endpoint of version 0.1.19 or later: {error}"
+            )
+        };
         serde_json::from_slice(content).map_err(|error| self.failed(other(error)))
     }
 

@@ -60,8 +60,9 @@ const OF_ENGINE: [Kind; 5] =
     [Kind::EngineMissing, Kind::EngineFailing, Kind::LeaseVacant, Kind::HandOverWaits, Kind::FilesSetAside];
 
 /// Reasons why members that run do not answer.
-const REFUSALS: [Kind; 5] = [
+const REFUSALS: [Kind; 6] = [
     Kind::NotAMember,
+    Kind::MemberOutdated,
     Kind::OtherGeneration,
     Kind::SecretsDiffer,
     Kind::CertificateRefused,
