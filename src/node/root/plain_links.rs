@@ -57,8 +57,9 @@ pub(crate) fn check(config: &NodeConfig, secrets: &SecretSet) -> Result<(), Open
              permission; a node that joins takes it as --plain"
         ),
         Ok(Some(level)) if level < KEEPING_LEVEL => format!(
-            "{REMEDY}. The data root has level {level}, and is unchanged. Stop all nodes before you start one that way. \
-             To keep the configuration and a way back, first upgrade to version 0.1.19, and run `ringway members raise-level` there"
+            "{REMEDY}. The data root has level {level}, and is unchanged. Stop all nodes before you start one that \
+             way. To keep the configuration and a way back, first upgrade to version 0.1.19, and run \
+             `ringway members raise-level` there"
         ),
         Ok(Some(_)) => REMEDY.to_owned(),
     };

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use hyper::Method;
 
 use super::dates::seconds_of;
-use super::error::{Code, Error, Result};
+use super::error::{Code, Result};
 use super::headers;
 use super::operation::Operation;
 use super::signature::Claim;
