@@ -296,8 +296,8 @@ impl Builder {
     }
 
     /// Asks the cluster to keep these shards on this node, because its engine writes them. The node withdraws the
-    /// request when it is opened without them. An [operator's pins](super::EngineAdmin::pin_shard) are independent, and
-    /// come first.
+    /// request when it is opened without them. An [operator's pins](crate::admin::EngineAdmin::pin_shard) are
+    /// independent, and come first.
     #[must_use]
     pub fn pin_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
         Self { assigned: shards.into_iter().collect(), ..self }
@@ -367,7 +367,7 @@ impl Builder {
     }
 
     /// Sets the ids of the user and the group that own a shard's directory on this node, its objects, and the files
-    /// that arrive [with attributes](super::NewSegment::with_attributes). `None` stands for the id of the process. The
+    /// that arrive [with attributes](crate::NewSegment::with_attributes). `None` stands for the id of the process. The
     /// node does not open if it may not give files to this owner, or if the owner cannot reach the directory.
     #[must_use]
     pub fn file_owner(mut self, shard: ShardId, user: Option<u32>, group: Option<u32>) -> Self {
