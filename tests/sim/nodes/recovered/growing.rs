@@ -134,6 +134,8 @@ fn scene(seed: u64, has_copy: bool) -> Result<(), Found> {
         scene.keep_appends(&old, &theirs)?;
     }
     scene.is_one(&scene.manifest(kept), &old)?;
+    // A node takes changes only once it knows the cluster, and only this one tells it so far.
+    assert!(scene.cluster.until(secs(20), |cluster| cluster.is_assembled())?);
     scene.cluster.power_cut(kept, secs(1000));
     begin_anew(&scene.cluster, &old);
     ours.iter().try_for_each(|(path, bytes)| scene.open(old[1], path, bytes).map(drop))

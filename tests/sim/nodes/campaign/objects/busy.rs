@@ -69,8 +69,8 @@ impl Run {
         }
         for node in holders {
             let disk = &self.cluster.sim.host(*node).disk;
-            let free =
-                disk.space(disk.absolute(file(SHARD, LARGE).as_bytes()).expect("it has landed")).available;
+            let folder = disk.absolute(file(SHARD, "").trim_end_matches('/').as_bytes());
+            let free = disk.space(folder.expect("a holder has the shard's directory")).available;
             if free < 1 << 20 {
                 return Err(found("full_disks", format!("the puts have left {free} bytes to node {node}")));
             }
