@@ -51,6 +51,8 @@ impl Growing {
     /// There is no file, or a disk operation fails.
     pub async fn open_growing(&self, path: &RelativePath, create: bool) -> Result<File, DiskError> {
         let options = OpenOptions { write: true, create, ..OpenOptions::default() };
+        // The lock keeps the folder from being removed while it is empty.
+        let _name = if create { Some(self.directory.lock_name(path.clone()).await) } else { None };
         let folder = match create {
             true => self.directory.make_folder(path.folder()).await?,
             false => self.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?,
