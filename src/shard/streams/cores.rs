@@ -62,7 +62,8 @@ impl StreamCores {
 }
 
 impl StreamHelper {
-    /// Returns this core's site of a shard in a generation. It replaces that of another generation.
+    /// Returns this core's site of a shard in a generation. It replaces that of another generation, and that of an
+    /// earlier opening of the shard.
     pub(super) fn site(
         &self,
         terms: Terms,
@@ -71,7 +72,9 @@ impl StreamHelper {
         transport: &Transport,
     ) -> Rc<Site> {
         let mut sites = self.0.borrow_mut();
-        let known = sites.get(&terms.shard).filter(|site| site.transport.generation() == generation);
+        let known = sites.get(&terms.shard).filter(|site| {
+            site.transport.generation() == generation && site.terms.answers.is_shared_with(&terms.answers)
+        });
         let site = known.cloned().unwrap_or_else(|| {
             let transport = transport.in_generation(generation);
             transport.set_silent(false);

@@ -118,7 +118,7 @@ impl Flow {
         }
         drop(tally);
         self.answers.update(|count| count + 1);
-        self.home.site().link(node).answers.update(|count| count + 1);
+        self.home.terms().answers.count(node);
         self.free_pieces();
         self.answered.notify();
     }

@@ -21,8 +21,6 @@ pub(super) struct Link {
     small_puts: Gate,
     small: Gate,
     large: Gate,
-    /// Number of the peer's answers on all lanes.
-    pub(super) answers: Cell<u64>,
     rests_until: Cell<Nanos>,
 }
 
@@ -39,7 +37,6 @@ impl Link {
             small_puts: gate(SMALL_PIECES_MAX),
             small: gate(SMALL_PIECES_MAX),
             large: gate(large_bytes_max as usize / CHUNK_BYTES),
-            answers: Cell::default(),
             rests_until: Cell::default(),
         }
     }

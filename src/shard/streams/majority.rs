@@ -36,7 +36,7 @@ pub(super) async fn wait_for(
     let mut is_first = true;
     while !is_met() {
         let answers = flow.answers.get();
-        let of_links = answers_of_links(flow);
+        let of_lacking = answers_of_lacking(flow);
         let is_short = || !flow.tally.borrow().is_majority_running();
         let is_due = || is_met() || flow.tally.borrow().is_hopeless() || (is_first && is_short());
         let look_at = Core::current().now().plus(STALL).min(moved_at.plus(timeout));
@@ -51,7 +51,7 @@ pub(super) async fn wait_for(
         let voters = voters.await?.ok_or(ChangeError::Stopped)?;
         flow.tally.borrow_mut().voters.clone_from(&voters);
         let has_moved = flow.answers.get() != answers
-            || of_links.iter().any(|(node, before)| flow.home.site().link(*node).answers.get() != *before);
+            || of_lacking.iter().any(|(node, before)| flow.home.terms().answers.of(*node) != *before);
         if has_moved {
             moved_at = Core::current().now();
         }
@@ -79,11 +79,11 @@ fn begin_lane(flow: &Rc<Flow>, node: NodeId, is_needed: bool) {
 }
 
 /// Returns the number of all answers of each holder that lacks pieces. These may wait behind those of other streams.
-fn answers_of_links(flow: &Flow) -> BTreeMap<NodeId, u64> {
+fn answers_of_lacking(flow: &Flow) -> BTreeMap<NodeId, u64> {
     let bytes = flow.script.borrow().bytes();
     let tally = flow.tally.borrow();
     let lacking = tally.running().filter(|(_, lane)| lane.written < bytes);
-    lacking.map(|(node, _)| (node, flow.home.site().link(node).answers.get())).collect()
+    lacking.map(|(node, _)| (node, flow.home.terms().answers.of(node))).collect()
 }
 
 /// Returns the reason why no majority takes a stream. The commit knows the path of the put.

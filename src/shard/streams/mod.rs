@@ -10,6 +10,7 @@
 //! | `majority` | keeps enough lanes running, and decides when a wait has failed |
 //! | `peer_lane`, `own_lane` | one task for each holder, which follows the script at that holder's pace |
 //! | `link` | what all lanes to one peer share: the pieces in flight, and whether the peer keeps up |
+//! | `answers` | counts each peer's answers on all cores, which tell that bytes move |
 //! | `message` | steps and answers as frames |
 //! | `receive` | the other end of a lane |
 //! | `sink` | writes, flushes and confirms the drafts of one stream, on any holder |
@@ -22,6 +23,7 @@
 //! A stream has no resumption and no repair. A holder whose lane has failed fetches the object after its commit. Only
 //! if the put needs that holder does a new lane begin, from the proposer's own draft.
 
+mod answers;
 mod beside;
 mod cores;
 mod feed;

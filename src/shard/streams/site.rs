@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::answers::Answers;
 use super::link::{LARGE_PIECES_BYTES_MAX, Link};
 use crate::base::digest::Kernel;
 use crate::base::ids::{NodeId, ShardId};
@@ -35,6 +36,7 @@ pub(super) struct Terms {
     /// Limits on the rate. A put waits for its stream, so that is live work, also for a node that catches up.
     pub(super) receiving: Pace,
     pub(super) sending: Pace,
+    pub(super) answers: Answers,
 }
 
 /// Bytes of pieces in memory.

@@ -3,6 +3,7 @@
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
+use super::answers::Answers;
 use super::cores::StreamCores;
 use super::site::{Holders, Site, Terms};
 use crate::base::config::Work;
@@ -48,6 +49,7 @@ impl Streams {
             kernel: replica.store.kernel(),
             receiving: receiving.of(Work::Live),
             sending: sending.of(Work::Live),
+            answers: Answers::default(),
         };
         Self {
             replica: Rc::clone(replica),

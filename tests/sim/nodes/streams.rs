@@ -263,7 +263,8 @@ fn slow_a_stream_that_loses_both_peers_is_sent_again_from_the_own_draft_unless_t
     });
 }
 
-/// Regression test: at 8 MiB/s, a put of 20 kB waited 29 s behind large ones.
+/// Regression test: at 8 MiB/s, a put of 20 kB waited 29 s behind large ones. With seed 8, a large one timed out
+/// while the streams of another core had the holders' rate.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
@@ -464,13 +465,13 @@ fn slow_a_node_that_catches_up_counts_for_the_majority_of_a_put() {
 
 /// Runs a scene with and without an injected fault. The scene returns whether its object has kept its content.
 #[cfg(feature = "all-tests")]
-fn loses_only_by(fault: Broken, scene: impl Fn(Scene) -> Result<bool, Found>) {
+fn loses_only_by(fault: Broken, recorded_seed: u64, scene: impl Fn(Scene) -> Result<bool, Found>) {
     seeds::campaign(Seeds::two_of(1..=16), |seed| {
         assert!(scene(Scene::new(seed, Rates::default())?)?, "the content is lost");
         Ok(())
     });
     broken::set(Some(fault));
-    support::seeds::search(&format!("{fault:?}"), 2, 1..=16, |seed| {
+    support::seeds::search(&format!("{fault:?}"), recorded_seed, 1..=16, |seed| {
         let is_kept = Scene::new(seed, Rates::default()).and_then(&scene);
         (!is_kept.unwrap_or(false)).then_some(())
     });
@@ -481,7 +482,7 @@ fn loses_only_by(fault: Broken, scene: impl Fn(Scene) -> Result<bool, Found>) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_entry_that_commits_after_the_time_out_of_its_put_finds_the_drafts() {
-    loses_only_by(Broken::ReleasedInDoubt, |mut scene| {
+    loses_only_by(Broken::ReleasedInDoubt, 2, |mut scene| {
         let content = scene.chance.bytes(50_000);
         for node in scene.cluster.nodes() {
             let slow = Rule::new(Fault::Slow(secs(2))).on(OpKind::Sync).path("shard-0000/raft");
@@ -497,7 +498,7 @@ fn slow_an_entry_that_commits_after_the_time_out_of_its_put_finds_the_drafts() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_confirmation_from_before_a_sweep_counts_for_no_entry_after_it() {
-    loses_only_by(Broken::OldConfirmationCounted, |mut scene| {
+    loses_only_by(Broken::OldConfirmationCounted, 9, |mut scene| {
         let [one, other] = scene.others;
         let content = scene.chance.bytes(50_000);
         let stream = scene.confirmed(scene.writer, &content)?;
