@@ -68,6 +68,13 @@ fn slow_a_put_that_has_not_landed_outlasts_a_snapshot_a_rename_and_a_power_cut()
         let (mut cluster, bytes) = (found(seed)?, content(1, 900).to_vec());
         refuse_landings(&mut cluster);
         commit(&mut cluster, Batch::new().put("put", bytes.clone()))?;
+        let figures = |cluster: &Cluster, node| Some(cluster.shard(node, SHARD)?.group().figures());
+        let catch_up = |cluster: &mut Cluster, last| {
+            cluster.until(secs(60), |cluster| figures(cluster, READER).is_some_and(|of| of.last >= last))
+        };
+        // The majority need not include the reader.
+        let last = figures(&cluster, WRITER).expect("it runs").last;
+        assert!(catch_up(&mut cluster, last)?);
         cluster.go_on(millis(200))?;
         cluster.kill(READER, secs(1000));
         cluster.go_on(secs(5))?;
@@ -78,12 +85,9 @@ fn slow_a_put_that_has_not_landed_outlasts_a_snapshot_a_rename_and_a_power_cut()
             commit(&mut cluster, Batch::new().delete("nothing"))?;
             cluster.go_on(millis(10))?;
         }
-        let figures = |cluster: &Cluster, node| Some(cluster.shard(node, SHARD)?.group().figures());
         let last = figures(&cluster, WRITER).expect("it runs").last;
         cluster.kill(READER, millis(10));
-        assert!(
-            cluster.until(secs(60), |cluster| figures(cluster, READER).is_some_and(|of| of.last >= last))?
-        );
+        assert!(catch_up(&mut cluster, last)?);
         cluster.go_on(secs(1))?;
         [WRITER, THIRD].into_iter().for_each(|node| cluster.kill(node, secs(1000)));
         cluster.power_cut_with(READER, Loss::All, millis(10));
