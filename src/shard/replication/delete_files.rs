@@ -71,7 +71,7 @@ impl Replication {
             let Some(last) = page.last() else { return };
             after = Some(last.id);
             for entry in page.iter().filter(|entry| entry.is_object()) {
-                self.replica.store.removal.disown(entry.id);
+                self.replica.store.removal.disown_object(entry.id, entry.path().as_str());
             }
             yield_now().await;
         }

@@ -184,7 +184,11 @@ impl Replication {
 
     /// Notes a segment that the manifest has removed. `is_displaced` tells that an object has its path or its content.
     fn note_gone(&self, entry: &Entry, is_displaced: bool, is_renamed: bool) {
-        if is_displaced || entry.is_object() {
+        // A start applies old deletions again. The folders of these may be an engine's by now.
+        let has_begun = || self.has_file_of(entry) || self.replica.store.staging.has_any_staged(entry.id);
+        if entry.is_object() && has_begun() {
+            self.replica.store.removal.disown_object(entry.id, entry.path().as_str());
+        } else if is_displaced || entry.is_object() {
             self.replica.store.removal.disown(entry.id);
         }
         if is_renamed || entry.is_interim() {

@@ -47,7 +47,7 @@ impl Replication {
             for id in page {
                 let Some(entry) = self.replica.manifest().entry(id).cloned() else { continue };
                 if entry.is_object() {
-                    self.replica.store.removal.disown(entry.id);
+                    self.replica.store.removal.disown_object(entry.id, entry.path().as_str());
                 }
                 if is_bucket_state(entry.path().as_str()) {
                     self.replica.store.trash.skip_trash(entry.id, true);

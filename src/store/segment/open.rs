@@ -213,6 +213,7 @@ fn assemble(
         &trash,
         &quarantine,
         &pins,
+        &custody,
         &staging,
         &lander,
     ));

@@ -15,6 +15,7 @@ use crate::base::ids::{Digest, SegmentId};
 use super::custody::Custody;
 use super::digests::Digests;
 use super::directory::Directory;
+use super::directory::look::Folders;
 use super::disk::Disk;
 use super::disk_error::DiskError;
 use super::drafts::Drafts;
@@ -87,7 +88,8 @@ pub struct Parts {
 }
 
 impl Store {
-    /// Removes every segment, the files of unfinished landings, the versions that have only a pin, and the drafts.
+    /// Removes every segment, the files of unfinished landings, the versions that have only a pin, the drafts, and the
+    /// empty folders of disowned objects.
     ///
     /// # Errors
     /// A disk operation fails. If only the inventory lacks space, the files are removed all the same.
@@ -109,7 +111,22 @@ impl Store {
                 removed => drop(removed?),
             }
         }
+        for id in self.removal.unheld_objects() {
+            // A file that has changed, or cannot be examined, may be somebody's work.
+            let suspect = self.inventory.table().known(id).map(|(record, _)| record.clone());
+            if let Some(record) = suspect
+                && self.directory.look_at_path(&record.path, &Folders::default()).await != Ok(None)
+            {
+                continue;
+            }
+            match self.removal.remove(id).await {
+                Err(error) if error.is_disk_full() => recorded = Err(error),
+                removed => drop(removed?),
+            }
+        }
         self.remove_kept().await?;
+        // No later start looks for folders that a power cut brings back.
+        self.directory.sync_folder("").await?;
         recorded
     }
 

@@ -2,13 +2,14 @@
 //! stay.
 
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Gone, Ownership, Store};
-use ringway::uring::Errno;
+use ringway::segment::{Gone, Ownership, Store, StoreOptions};
+use ringway::uring::{Dir, Errno, sleep};
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::crash::held::bytes;
-use crate::crash::rig::{PRIVATE, ROOT, fill, id, land, options, reopened, replica, segment};
-use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule};
+use crate::crash::rig::{PRIVATE, ROOT, fill, host, id, land, open_as, options, reopened, replica, segment};
+use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, Sim, SimOptions};
 
 #[test]
 fn a_removed_segment_is_gone_after_a_restart_and_may_be_removed_again() {
@@ -118,13 +119,131 @@ fn folders_without_files_go_with_the_last_segment_and_a_landing_there_keeps_its_
             futures_util::future::join(removal, land(&store, &new)).await;
             store
         });
-        let paths = |sim: &crate::simulator::Sim| sim.host(node).disk.paths(ROOT);
-        assert!(sim.host(node).disk.file(&wanted.file()).is_some(), "seed {seed}: {:?}", paths(&sim));
+        assert!(sim.host(node).disk.file(&wanted.file()).is_some(), "seed {seed}: {:?}", left(&sim, node));
         sim.block_on(&core, async move {
             assert_eq!(store.removal.remove(id(3)).await, Ok(Gone::File));
         });
-        let left: Vec<_> = paths(&sim).into_iter().filter(|path| !path.contains("/.ringway")).collect();
         let expected = ["2026/", "2026/12/", "2026/12/b"].map(|path| format!("{ROOT}/{path}"));
-        assert_eq!(left, expected, "seed {seed}");
+        assert_eq!(left(&sim, node), expected, "seed {seed}");
+    }
+}
+
+/// Returns what the segments' directory has, without the private folder.
+fn left(sim: &Sim, node: NodeId) -> Vec<String> {
+    sim.host(node).disk.paths(ROOT).into_iter().filter(|path| !path.contains("/.ringway")).collect()
+}
+
+/// Kills the process after the nth step of a removal, and removes the segment again after the start. Returns what is
+/// left then, or `None` if the first removal was complete.
+fn left_by_a_kill(nth: u64, is_object: bool) -> Option<Vec<String>> {
+    let (mut sim, node, core, store) = replica(22);
+    let goes = segment(1, "x/y/a.seg", 100);
+    let (ours, want) = (store.clone(), goes.want.clone());
+    sim.block_on(&core, async move { land(&ours, &goes).await });
+    let kill = Fault::Crash(Crash { how: How::Kill, after: true });
+    sim.fault(node, Rule::new(kill).on_durable_steps().skip(nth));
+    let removed = sim.try_block_on(&core, async move { store.removal.remove(id(1)).await });
+    drop(core);
+    sim.clear_faults(node);
+    if removed.is_some() {
+        return None;
+    }
+    sim.restart(node);
+    let core = sim.core(node, 0);
+    sim.block_on(&core, async move {
+        let options = StoreOptions { may_have_engine: is_object, ..options(Ownership::Ours, 1) };
+        let (store, _) = Store::open(options).await.expect("the disk is sound");
+        // A node that gives a shard up still has the object in its manifest.
+        store.reconciler.reconcile(is_object.then_some(want)).await.expect("the disk is sound");
+        if is_object {
+            store.removal.disown_object(id(1), "x/y/a.seg");
+        }
+        store.remove_all().await.expect("the disk is sound");
+    });
+    Some(left(&sim, node))
+}
+
+/// Regression test (seed 31 of the campaign): a kill came after the removal of a file, and its folder stayed.
+#[test]
+fn a_removal_that_was_cut_off_anywhere_leaves_no_folder() {
+    for is_object in [true, false] {
+        let cuts: Vec<_> = (0..).map_while(|nth| left_by_a_kill(nth, is_object)).collect();
+        assert!(cuts.len() >= 4 && cuts.iter().all(Vec::is_empty), "{is_object}: {cuts:?}");
+    }
+}
+
+#[test]
+fn a_landing_that_a_full_disk_has_ended_leaves_no_folder_after_the_deletion() {
+    for (has_name, is_object) in [(false, true), (false, false), (true, true), (true, false)] {
+        let (mut sim, node, core, store) = replica(23);
+        let full = Rule::new(Fault::Fail(Errno::NO_SPACE));
+        // The first write to the inventory is the intent, and the second one the record.
+        let full = if has_name {
+            full.on(OpKind::Write).path("inventory").skip(1)
+        } else {
+            full.on(OpKind::Rename).path("a.seg")
+        };
+        sim.fault(node, full.times(10));
+        let (ours, goes) = (store.clone(), segment(1, "x/y/a.seg", 100));
+        sim.block_on(&core, async move {
+            let landing = ours.lander.begin(goes.want.clone(), goes.chunks.clone()).await.expect("new");
+            fill(&landing, &goes).await;
+            assert!(landing.land().await.is_err());
+        });
+        sim.clear_faults(node);
+        assert!(left(&sim, node).contains(&format!("{ROOT}/x/y/")));
+        if is_object {
+            store.removal.disown_object(id(1), "x/y/a.seg");
+        }
+        sim.block_on(&core, async move { store.removal.remove(id(1)).await }).expect("the disk has room");
+        assert_eq!(left(&sim, node), [""; 0], "{has_name}, {is_object}");
+    }
+}
+
+#[test]
+fn a_folder_stays_that_an_engine_may_have_emptied() {
+    for may_have_engine in [true, false] {
+        let (mut sim, node) = host(24, SimOptions::default());
+        let core = sim.core(node, 0);
+        let options = StoreOptions { may_have_engine, ..options(Ownership::Ours, 1) };
+        let (store, _) = open_as(&mut sim, &core, options);
+        sim.block_on(&core, async move {
+            land(&store, &segment(1, "x/a.seg", 100)).await;
+            let folder = Dir::open_root(&format!("{ROOT}/x")).await.expect("it has landed");
+            folder.remove("a.seg").await.expect("it has landed");
+            assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Record));
+        });
+        assert_eq!(left(&sim, node), Vec::from_iter(may_have_engine.then(|| format!("{ROOT}/x/"))));
+    }
+}
+
+#[test]
+fn a_changed_object_stays_at_its_path_when_its_shard_is_given_up() {
+    let (mut sim, node, core, store) = replica(25);
+    let object = segment(1, "x/a.seg", 100);
+    let (ours, file) = (store.clone(), object.file());
+    sim.block_on(&core, async move { land(&ours, &object).await });
+    sim.host(node).disk.overwrite(&file, b"somebody's work");
+    let (core, store, recovery) = reopened(&mut sim, node, store);
+    assert_eq!(recovery.suspects, [id(1)]);
+    store.removal.disown_object(id(1), "x/a.seg");
+    assert_eq!(sim.block_on(&core, async move { store.remove_all().await }), Ok(()));
+    assert_eq!(sim.host(node).disk.file(&file).as_deref(), Some(&b"somebody's work"[..]));
+}
+
+/// The removal took the empty folder between its opening and the creation of the file.
+#[test]
+fn a_growing_file_opens_while_the_last_segment_of_its_folder_goes() {
+    for seed in Seeds::all_of(0..200) {
+        let (mut sim, _, core, store) = replica(seed);
+        let opened = sim.block_on(&core, async move {
+            land(&store, &segment(1, "x/a.seg", 10)).await;
+            let opening = async {
+                sleep(Nanos(seed * 10_000)).await;
+                store.growing.open_growing(&segment(2, "x/log", 0).want.path, true).await.map(drop)
+            };
+            futures_util::future::join(store.removal.remove(id(1)), opening).await
+        });
+        assert_eq!(opened, (Ok(Gone::File), Ok(())), "seed {seed}");
     }
 }

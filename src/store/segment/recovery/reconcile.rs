@@ -13,9 +13,11 @@ use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::files::identify::Hashed;
 use crate::store::segment::inventory::record::{Change, Record};
 use crate::store::segment::inventory::table::RecordState;
+use crate::store::segment::locks::Locked;
 use crate::store::segment::options::Ownership;
 use crate::store::segment::path::RelativePath;
 use crate::store::segment::private_names::SegmentVersion;
+use crate::store::segment::removal::remove::Gone;
 use crate::store::segment::want::Want;
 
 use super::decision_table::{Action, Final, Staged, Wanted, decide};
@@ -172,7 +174,7 @@ impl Reconciler {
     async fn settle(&self, mut case: Case, done: &mut Reconciled) -> Result<(), DiskError> {
         let acts = matches!(case.action, Action::Adopt | Action::Hash | Action::Discard);
         let path = case.path().cloned();
-        let _name = match path.filter(|_| acts) {
+        let name = match path.filter(|_| acts) {
             Some(path) => {
                 let name = self.directory.lock_name(path).await;
                 case = self.case(case.id, case.want, &Folders::default()).await?;
@@ -188,7 +190,7 @@ impl Reconciler {
             Action::Hash => unreachable!("what was hashed is not hashed again"),
             Action::Resume => done.resumed.push(case.id),
             Action::Refetch => done.refetched.push(case.id),
-            Action::Discard => self.discard_case(case, done).await?,
+            Action::Discard => self.discard_case(case, name, done).await?,
             Action::Leave => {}
         }
         Ok(())
@@ -211,7 +213,12 @@ impl Reconciler {
         Ok(())
     }
 
-    async fn discard_case(&self, case: Case, done: &mut Reconciled) -> Result<(), DiskError> {
+    async fn discard_case(
+        &self,
+        case: Case,
+        name: Option<Locked<RelativePath>>,
+        done: &mut Reconciled,
+    ) -> Result<(), DiskError> {
         let is_lost = case.found.is_none() && case.want.is_none();
         if let Some(record) = case.record.filter(|record| is_lost && record.id == case.id) {
             if let Err(error) = self.directory.keep_name(&record.path).await {
@@ -222,6 +229,9 @@ impl Reconciler {
                     "the record of a lost file could not be removed yet"
                 );
                 return Ok(());
+            }
+            if record.owner == Ownership::Ours {
+                self.removal.release_folders(&record, name, Gone::Record).await;
             }
             if record.owner == Ownership::Ours && self.pins.may_be_pinned(&record.version()) {
                 // The pin may keep the content for a rename that the log has not reached again. `sweep` decides.

@@ -1,5 +1,7 @@
-//! Removal of segments. `remove` takes the file, the pins and the record, and `names` takes only a name.
+//! Removal of segments. `remove` takes the file, the pins and the record, and `folders` the folders that are empty
+//! then. `names` takes only a name.
 
+mod folders;
 mod names;
 pub(super) mod remove;
 mod state;

@@ -55,6 +55,10 @@ impl Removal {
             // An object has taken the name meanwhile, and has left a pin.
             Box::pin(self.take_out(id, None, keeps_name)).await?;
         }
+        let unheld = self.unheld.borrow_mut().remove(&id);
+        if let Some(path) = unheld.filter(|_| !keeps_name) {
+            Box::pin(self.remove_folders(id, &path, Gone::Unknown)).await;
+        }
         self.trash.end_expecting(id, was_open);
         self.trash.skip_trash(id, false);
         self.disowned.borrow_mut().remove(&id);
@@ -113,18 +117,10 @@ impl Removal {
         if record.owner == Ownership::Engine && !is_owned {
             self.directory.note_engine_folder(&record.path);
         }
-        // The next attempt finds no record, and so no folder to remove.
-        let forgotten = self.pins.forget_record(&record).await;
-        drop(name);
-        if why.is_none()
-            && gone == Gone::File
-            && record.owner == Ownership::Ours
-            && !is_put_file(record.path.as_str())
-        {
-            let is_object = self.disowned.borrow().contains(&id);
-            self.directory.remove_empty_folders(&record.path, is_object).await;
+        if why.is_none() && record.owner == Ownership::Ours && (gone == Gone::File || !keeps_name) {
+            self.release_folders(&record, [name], gone).await;
         }
-        forgotten.map(|()| gone)
+        self.pins.forget_record(&record).await.map(|()| gone)
     }
 
     /// Unlinks a record's file, or moves it to quarantine. Without a reason for quarantine, the file is unlinked if it
@@ -292,7 +288,7 @@ impl Removal {
         let of_id = |intent: &&Record| intent.id == id;
         let paths: BTreeSet<RelativePath> =
             self.inventory.table().intents().filter(of_id).map(|intent| intent.path.clone()).collect();
-        let _names = self.directory.lock_names(paths).await;
+        let names = self.directory.lock_names(paths).await;
         // The segment may have landed while this call waited for the name's lock.
         let intents: Vec<Record> = self.inventory.table().intents().filter(of_id).cloned().collect();
         let mut gone = Gone::Unknown;
@@ -301,6 +297,11 @@ impl Removal {
                 Some(record) => gone = self.take_file(&record, why).await?,
                 None => self.directory.keep_name(&intent.path).await?,
             }
+        }
+        if let Some(intent) =
+            intents.first().filter(|intent| why.is_none() && intent.owner == Ownership::Ours)
+        {
+            self.release_folders(intent, names, gone).await;
         }
         // Each attempt has left an intent, and forgetting one forgets them all.
         for intent in &intents {

@@ -185,7 +185,7 @@ impl StagingArea {
     }
 
     /// Returns whether any version of a segment has a file in `staging/`.
-    pub(in crate::store::segment) fn has_any_staged(&self, id: SegmentId) -> bool {
+    pub(crate) fn has_any_staged(&self, id: SegmentId) -> bool {
         self.staged.borrow().range(SegmentVersion::all_of(id)).next().is_some()
     }
 }
