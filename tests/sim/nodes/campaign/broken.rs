@@ -93,7 +93,7 @@ faults! {
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
-        "voters", TailLearnerDropped, 691_842, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
+        "voters", TailLearnerDropped, 133_149, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
