@@ -135,6 +135,14 @@ fn long_a_node_that_gives_a_shard_up_deletes_the_files_of_unfinished_landings() 
     assert_eq!(play(227, Plan::drawn(227)).1, Ok(()));
 }
 
+/// A durable reader gets a gap, because the survivor of a recovery lacks bytes that no engine was told of.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "long tier"]
+fn long_a_durable_reader_goes_back_after_a_recovery_without_its_majority() {
+    assert_eq!(play(1_221_075, Plan::drawn(1_221_075)).1, Ok(()));
+}
+
 /// The empty folders of the objects stayed on a node that had an engine, and gave the shard up.
 #[cfg(feature = "all-tests")]
 #[test]

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringway::limits::GENERATION_INDEX_LEAP;
 use ringway::manifest::State;
 use ringway::{LogIndex, NodeId};
 
@@ -242,6 +243,16 @@ impl Ledger {
     pub fn stays(&self, record: u32) -> bool {
         let file = self.file_of(record);
         self.present(file.path) == file && self.tenures_of(file).all(|(_, tenure)| tenure.cut_to.is_none())
+    }
+
+    /// Returns whether a recovery may have dropped a record that a reader has got in this epoch. The survivor has only
+    /// the records that were acknowledged to an engine. An opening makes further ones durable on a majority.
+    pub fn may_have_gone_by_recovery(&self, record: u32, epoch: u64) -> Result<bool, Found> {
+        let file = self.file_of(record);
+        let generation = |epoch: u64| epoch / GENERATION_INDEX_LEAP;
+        let is_recovered =
+            self.epochs.iter().any(|((_, later), of)| *of == file && generation(*later) > generation(epoch));
+        Ok(is_recovered && !self.due(file)?.contains(&record))
     }
 
     fn file_of(&self, record: u32) -> FileId {

@@ -56,6 +56,7 @@ impl Run {
             return Ok(());
         };
         let Some((follower, read)) = poll_call(std::pin::Pin::new(reading)) else { return Ok(()) };
+        let epoch = reader.place.epoch;
         (reader.reading, reader.place) = (None, follower.place());
         reader.is_at_end = read.as_ref().is_ok_and(|read| read.is_end);
         let is_idle = reader.is_at_end || read.is_err();
@@ -63,7 +64,9 @@ impl Run {
         match read {
             Ok(read) => reader.content.extend_from_slice(&read.bytes),
             Err(FollowError::Gap { from }) => {
-                if reader.is_durable && reader.checked.1.is_some_and(|last| self.ledger.borrow().stays(last))
+                if let Some(last) = reader.checked.1.filter(|_| reader.is_durable)
+                    && self.ledger.borrow().stays(last)
+                    && !self.ledger.borrow().may_have_gone_by_recovery(last, epoch)?
                 {
                     let what = format!(
                         "the durable reader of {} on {} goes back to {from}",
