@@ -1,9 +1,10 @@
 //! Tests removals: a removed segment never returns, wherever the removal was interrupted, and files of other owners
 //! stay.
 
+use futures_util::future::join;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, Ownership, Store, StoreOptions};
-use ringway::uring::{Dir, Errno, sleep};
+use ringway::uring::{Dir, Errno};
 use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
@@ -116,7 +117,7 @@ fn folders_without_files_go_with_the_last_segment_and_a_landing_there_keeps_its_
             let removal = async {
                 assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::File));
             };
-            futures_util::future::join(removal, land(&store, &new)).await;
+            join(removal, land(&store, &new)).await;
             store
         });
         assert!(sim.host(node).disk.file(&wanted.file()).is_some(), "seed {seed}: {:?}", left(&sim, node));
@@ -234,16 +235,16 @@ fn a_changed_object_stays_at_its_path_when_its_shard_is_given_up() {
 /// The removal took the empty folder between its opening and the creation of the file.
 #[test]
 fn a_growing_file_opens_while_the_last_segment_of_its_folder_goes() {
-    for seed in Seeds::all_of(0..200) {
-        let (mut sim, _, core, store) = replica(seed);
-        let opened = sim.block_on(&core, async move {
-            land(&store, &segment(1, "x/a.seg", 10)).await;
-            let opening = async {
-                sleep(Nanos(seed * 10_000)).await;
-                store.growing.open_growing(&segment(2, "x/log", 0).want.path, true).await.map(drop)
-            };
-            futures_util::future::join(store.removal.remove(id(1)), opening).await
-        });
-        assert_eq!(opened, (Ok(Gone::File), Ok(())), "seed {seed}");
-    }
+    let (mut sim, node, core, store) = replica(26);
+    let (ours, growing) = (store.clone(), segment(2, "x/log", 0));
+    sim.block_on(&core, async move { land(&ours, &segment(1, "x/a.seg", 10)).await });
+    sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(1))).on(OpKind::Open).path("log"));
+    let path = growing.want.path.clone();
+    let ended = sim.block_on(&core, async move {
+        let (opened, removed) =
+            join(store.growing.open_growing(&path, true), store.removal.remove(id(1))).await;
+        (opened.map(drop), removed)
+    });
+    assert_eq!(ended, (Ok(()), Ok(Gone::File)));
+    assert_eq!(sim.host(node).disk.file(&growing.file()), Some(Vec::new()));
 }
