@@ -63,9 +63,9 @@
 pub struct EmbeddingPage;
 
 // The names of an embedder. tests/tidy/public_api limits their number.
-pub use api::engine::builder::Builder;
-pub use api::engine::log::{Log, LogReader};
 pub use base::ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+pub use embed::builder::Builder;
+pub use embed::log::{Log, LogReader};
 pub use handles::checked_file::CheckedFile;
 pub use handles::engine::Engine;
 pub use handles::follower::Follower;
@@ -148,5 +148,7 @@ mod node;
 mod handles;
 
 mod flows;
+
+mod embed;
 
 mod api;

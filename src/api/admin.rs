@@ -18,7 +18,7 @@ pub use crate::store::blocking::random::{new_cluster_id, new_secret};
 
 /// Secrets, certificates, and the tokens of the admin endpoint.
 pub mod access {
-    pub use crate::api::engine::token::{
+    pub use crate::embed::token::{
         TokenError, TokenRight, admin_token, limited_token, same_token, token_right,
     };
     pub use crate::net::auth::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
@@ -37,7 +37,7 @@ pub mod backup {
 
 /// Checkpoints of files that an engine still writes to, for [`ShardAdmin::checkpoint`].
 pub mod checkpoint {
-    pub use crate::api::engine::checkpoint::{
+    pub use crate::embed::checkpoint::{
         ActiveFile, ActiveFiles, CaptureMode, Checkpointed, Checkpointing, Frozen,
     };
     pub use crate::shard::types::checkpoint::CheckpointError;
@@ -56,7 +56,7 @@ pub mod config {
 
 /// Copies of a directory between two hosts without a cluster, as by `ringway serve` and `ringway pull`.
 pub mod copy {
-    pub use crate::api::engine::commands::{ServeOptions, pull_secured, serve_renewing};
+    pub use crate::embed::commands::{ServeOptions, pull_secured, serve_renewing};
     pub use crate::flows::pull::digest_directory::DigestProgress;
     pub use crate::flows::pull::left_out::{LeftOut, LeftOutReason};
     pub use crate::flows::pull::path_filter::{PathFilter, PatternError};
@@ -69,7 +69,7 @@ pub mod copy {
 
 /// Registration of the files of an engine that does not call Ringway. Begin with `DirectoryAdapter`.
 pub mod directory {
-    pub use crate::api::engine::directory::{
+    pub use crate::embed::directory::{
         CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule,
     };
     pub use crate::flows::pull::walk::{Facts, SkipReason, Skipped};
@@ -77,7 +77,7 @@ pub mod directory {
 
 /// Duties and leases of the members' engines, and the routing of requests by them.
 pub mod duties {
-    pub use crate::api::engine::hooks::HookRunner;
+    pub use crate::embed::hooks::HookRunner;
     pub use crate::handles::router::{Route, RouteError, Router, Strategy};
     pub use crate::shard::types::duties::{DutyError, EngineRequest, NotAllowed, PlanChange};
     pub use crate::state::cluster::{Capability, Duty, LeaseKind, LeaseMode, LeaseRule};
@@ -85,12 +85,12 @@ pub mod duties {
 
 /// Cores that run in the embedder's executor, for [`Builder::open_guest`](crate::Builder::open_guest).
 pub mod guest {
-    pub use crate::api::engine::guest::{GuestCore, GuestError, GuestNode};
+    pub use crate::embed::guest::{GuestCore, GuestError, GuestNode};
 }
 
 /// Checks of the host, and digests and durable placing of its files.
 pub mod host {
-    pub use crate::api::engine::commands::doctor;
+    pub use crate::embed::commands::doctor;
     pub use crate::node::host::doctor::{CheckStatus, DoctorError, HostCheck};
     pub use crate::store::blocking::digests::{flat_digest, tree_digest};
     pub use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed};
@@ -108,7 +108,7 @@ pub mod members {
 
 /// Work on the data root of a stopped node.
 pub mod offline {
-    pub use crate::api::engine::commands::{adopt, recover_secured, rejoin, seal, take};
+    pub use crate::embed::commands::{adopt, recover_secured, rejoin, seal, take};
     pub use crate::node::offline::adopt::{AdoptError, Adopted};
     pub use crate::node::offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
     pub use crate::node::offline::generation::growing::{FurtherCopy, RecoveryFile};
@@ -135,9 +135,7 @@ pub mod parse {
 
 /// Repair of replicas that lag or differ: shards, versions of a file, and the engine's own data.
 pub mod repair {
-    pub use crate::api::engine::replica_data::{
-        DataError, FetchedData, ReplicaData, SyncManager, SyncedData,
-    };
+    pub use crate::embed::replica_data::{DataError, FetchedData, ReplicaData, SyncManager, SyncedData};
     pub use crate::handles::versioned::{VERSION_LABEL, VersionedUpdate};
     pub use crate::shard::types::health::OwnData;
     pub use crate::shard::types::recovery::{ShardRecoveryError, ShardRecoveryOptions};

@@ -3,7 +3,6 @@
 //! | module | content |
 //! |---|---|
 //! | `internal` | names that only the program and the tests need, without a promise |
-//! | `engine` | the builder, guests, logs and checkpoints |
 //! | `admin`, `status` | the documented paths of operations and reports |
 //! | `old_examples` | second names that examples in the documentation of 0.1.19 use |
 //! | `capi` | the interface for C |
@@ -14,7 +13,6 @@ pub mod admin;
 #[cfg(all(feature = "capi", not(test)))]
 #[expect(unsafe_code, reason = "callers pass pointers")]
 pub mod capi;
-pub(crate) mod engine;
 pub mod internal;
 pub(crate) mod old_examples;
 pub mod status;

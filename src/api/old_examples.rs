@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::api::engine::checkpoint::{ActiveFiles, Checkpointing};
 use crate::base::ids::Nanos;
 use crate::base::limits::BOOTSTRAP_TIMEOUT;
+use crate::embed::checkpoint::{ActiveFiles, Checkpointing};
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::shard::types::change::ChangeOptions;

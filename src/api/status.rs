@@ -3,11 +3,11 @@
 //! [`Problem`] is anything that waits, is skipped or was given up. [`NodeStatus`] describes one node, and
 //! [`ClusterReport`] all of them. The other types are their parts, and the reports of single operations.
 
-pub use crate::api::engine::hooks::HookStats;
-pub use crate::api::engine::replica_data::DataStatus;
 pub use crate::base::ids::{GroupId, Incarnation, LogEnd, ServerId, SessionId, StreamId, Term, UnixNanos};
 pub use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Severity};
 pub use crate::base::stats::Sent;
+pub use crate::embed::hooks::HookStats;
+pub use crate::embed::replica_data::DataStatus;
 pub use crate::handles::router::RouterStats;
 pub use crate::raft::GroupRole;
 pub use crate::shard::types::absence::{Absence, AbsentFile, MissingFiles};

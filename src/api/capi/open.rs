@@ -15,9 +15,9 @@ use crate::api::admin::ShardError;
 use crate::api::admin::access::Access;
 use crate::api::admin::members::BootstrapError;
 use crate::api::admin::trash::TrashRules;
-use crate::api::engine::builder::Builder;
 use crate::base::ids::{ClusterId, NodeId, ShardId};
 use crate::base::limits::BOOTSTRAP_TIMEOUT;
+use crate::embed::builder::Builder;
 use crate::{Engine, NoAnswer, OpenError, Shard};
 
 /// Description of a node that is not open yet.

@@ -11,10 +11,10 @@ use tempfile::TempDir;
 
 use super::faulty_ring::Faults;
 use super::port::Port;
-use crate::api::engine::builder::Builder;
 use crate::base::config::{CoreConfig, NodeConfig};
 use crate::base::ids::{ClusterId, NodeId, ShardId};
 use crate::base::limits::NODES_MAX;
+use crate::embed::builder::Builder;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::shard::types::error::BootstrapError;
