@@ -151,4 +151,12 @@ mod flows;
 
 mod embed;
 
+#[cfg(feature = "server")]
+#[allow(missing_docs, reason = "`internal` exports what the commands need")]
+mod s3;
+
+#[cfg(feature = "server")]
+#[allow(missing_docs, reason = "`internal` exports what the commands need")]
+mod daemon;
+
 mod api;

@@ -15,7 +15,7 @@ from pathlib import Path
 from processes import Failure, Port, call, succeeds
 
 HERE = Path(__file__).resolve().parent
-PRESETS = tomllib.loads((HERE / "../../src/bin/ringway/daemon/presets.toml").read_text())
+PRESETS = tomllib.loads((HERE / "../../src/daemon/presets.toml").read_text())
 NODES = (1, 2, 3)
 
 

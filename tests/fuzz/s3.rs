@@ -3,8 +3,18 @@
 #![no_main]
 
 #[expect(dead_code, unused_imports, reason = "the fuzzer writes no answers")]
-#[path = "../../src/bin/ringway/s3/wire/mod.rs"]
+#[path = "../../src/s3/wire/mod.rs"]
 mod wire;
+
+// The parsers name these modules of the library.
+mod base {
+    pub(crate) use ringway::internal::{self as limits, buckets};
+}
+mod shard {
+    pub(crate) mod types {
+        pub(crate) use ringway as lookup;
+    }
+}
 
 use hyper::HeaderMap;
 use hyper::body::Bytes;

@@ -19,8 +19,8 @@ const PLACES: [&str; 12] = [
     "src/raft/serve.rs",
     // Names that only sound alike: levels of the log, and a kind of metric.
     "src/bin/ringway/cli/process/",
-    "src/bin/ringway/daemon/recent.rs",
-    "src/bin/ringway/daemon/metrics/",
+    "src/daemon/recent.rs",
+    "src/daemon/metrics/",
 ];
 
 /// Returns the uses of the type of a level, and the comparisons of a level's number.

@@ -11,7 +11,7 @@ const SHARED: [(&[&str], &[&str]); 2] = [
     // Calls of the handles that need a higher layer, or that only tests and old examples make.
     (
         &["Engine", "EngineAdmin", "Shard", "ShardAdmin"],
-        &["src/flows/backup/", "src/api/", "src/flows/undelete/"],
+        &["src/flows/backup/", "src/embed/", "src/api/", "src/flows/undelete/"],
     ),
     // Released builders, one of which needs a module of its type's own layer.
     (&["NewSegment"], &["src/shard/types/"]),

@@ -63,6 +63,18 @@ pub mod cuts {
     pub use crate::flows::cuts::*;
 }
 
+/// The configuration file, and the bodies and answers of the admin endpoint.
+#[cfg(feature = "server")]
+pub mod daemon {
+    pub use crate::daemon::*;
+}
+
+/// Settings and keys of the endpoint for S3.
+#[cfg(feature = "server")]
+pub mod s3 {
+    pub use crate::s3::*;
+}
+
 /// The blocking way to land a file.
 pub mod landing {
     #[cfg(all(feature = "sim", feature = "backup"))]

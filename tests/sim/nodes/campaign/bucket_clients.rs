@@ -1,4 +1,4 @@
-//! Clients that make, fill, empty and delete a bucket, with the batches of src/bin/ringway/s3/buckets.rs.
+//! Clients that make, fill, empty and delete a bucket, with the batches of src/s3/buckets.rs.
 //!
 //! The name of a bucket is by turns a file and a folder. So a start replays entries whose paths newer files have.
 

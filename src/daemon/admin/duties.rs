@@ -1,0 +1,197 @@
+//! Requests about duties, leases and compaction at the admin endpoint.
+
+use serde::{Deserialize, Serialize};
+
+use super::access::AdminAccess;
+use super::change::{ChangeReport, options, quorum, refusal_in, shard_for};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::daemon::http::{Refusal, declined, parse, unavailable};
+use crate::daemon::watch;
+use crate::handles::engine::Engine;
+use crate::handles::files::FileChanges;
+use crate::handles::join_token::invite_with;
+use crate::shard::types::change::NewSegment;
+use crate::shard::types::duties::{ClusterReport, DutyError, PlanChange};
+use crate::state::cluster::{Duty, LeaseKind, LeaseMode, LeaseRule};
+use crate::uring::block_on;
+
+/// Request to change a duty or a lease.
+#[derive(Serialize, Deserialize, Debug)]
+#[serde(tag = "change", rename_all = "snake_case")]
+pub enum DutyBody {
+    /// Changes the plan for a member. Values that are missing stay as they are.
+    Plan {
+        node: u64,
+        /// `standalone`, `writer`, `reader` or `compactor`.
+        #[serde(default)]
+        duty: Option<String>,
+        #[serde(default)]
+        priority: Option<u32>,
+        #[serde(default)]
+        drained: Option<bool>,
+        #[serde(default)]
+        zone: Option<String>,
+        timeout_millis: u64,
+    },
+    /// Sets the rule of a lease. Times that are missing stay as they are.
+    Lease {
+        /// `writer` or `compactor`.
+        lease: String,
+        /// `off`, `manual` or `automatic`.
+        mode: String,
+        /// Shard that gets a rule of its own. `None` for the cluster's lease.
+        #[serde(default)]
+        shard: Option<u32>,
+        #[serde(default)]
+        silence_millis: Option<u32>,
+        #[serde(default)]
+        cool_down_millis: Option<u32>,
+        #[serde(default)]
+        hand_over_millis: Option<u32>,
+        timeout_millis: u64,
+    },
+    /// Hands a lease over.
+    HandOver {
+        lease: String,
+        /// Shard of the lease. `None` for the cluster's lease.
+        #[serde(default)]
+        shard: Option<u32>,
+        /// Next holder. `None` for the best one.
+        #[serde(default)]
+        to: Option<u64>,
+        timeout_millis: u64,
+    },
+    /// Fixes the shards for buckets, unless they are fixed.
+    BucketShards { shards: Vec<u32>, timeout_millis: u64 },
+}
+
+/// Request to replace segments by their compaction.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct CompactBody {
+    pub shard: u32,
+    /// Name of the compaction job, for the reason of the deletions.
+    pub job: String,
+    /// Paths of the new files.
+    pub outputs: Vec<String>,
+    /// Paths of the segments that the new files replace.
+    pub sources: Vec<String>,
+    /// Required durability of the new files: `committed`, `quorum` or `all`.
+    #[serde(default = "quorum")]
+    pub durability: String,
+    pub timeout_millis: u64,
+    /// Whether the time-out also ends a wait in which bytes move.
+    #[serde(default)]
+    pub impatient: bool,
+}
+
+/// Request of a new node that has a join token.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct InviteBody {
+    pub request: String,
+}
+
+/// Answer to `InviteBody`, encrypted for that node.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct InviteReport {
+    pub invitation: String,
+}
+
+pub(super) fn invite(engine: &Engine, access: &AdminAccess, body: &str) -> Result<InviteReport, Refusal> {
+    let InviteBody { request } = parse(body)?;
+    let offer = |is_current| Some(access.rules().s3?.line(is_current));
+    let invitation =
+        block_on(invite_with(engine.admin(), &request, offer)).map_err(|error| (401, error.to_string()))?;
+    Ok(InviteReport { invitation })
+}
+
+pub(super) fn cluster(engine: &Engine) -> Result<ClusterReport, Refusal> {
+    engine.admin().cluster().wait().map_err(unavailable)
+}
+
+pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
+    match args {
+        DutyBody::BucketShards { shards, timeout_millis } => {
+            let shards = shards.into_iter().map(ShardId).collect();
+            let timeout = Nanos::from_millis(timeout_millis);
+            engine.admin().fix_bucket_shards(Some(shards), timeout).wait().map(drop).map_err(duty_refusal)
+        }
+        DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
+            let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
+            // A drained node gives its leases up, without which it may register nothing.
+            if (node, drained) == (engine.config().node.0, Some(true))
+                && let Err(why) = watch::register_closed_files(watch::LEAVING_TIME)
+            {
+                tracing::warn!("the node is drained, although {why}");
+            }
+            let changes = [
+                duty.transpose()?.map(PlanChange::Duty),
+                priority.map(PlanChange::Priority),
+                zone.map(PlanChange::Zone),
+                drained.map(PlanChange::Drained),
+            ];
+            let timeout = Nanos::from_millis(timeout_millis);
+            changes.into_iter().flatten().try_for_each(|change| {
+                engine.admin().plan_member(NodeId(node), change, timeout).wait().map_err(duty_refusal)
+            })
+        }
+        DutyBody::Lease {
+            lease,
+            mode,
+            shard,
+            silence_millis,
+            cool_down_millis,
+            hand_over_millis,
+            timeout_millis,
+        } => {
+            let mode = LeaseMode::parse(&mode).ok_or((400, format!("{mode:?} is no mode")))?;
+            let kind = kind(&lease)?;
+            let shard = shard.map(ShardId);
+            let report = cluster(engine)?;
+            let known = match shard {
+                Some(shard) => report.lease_of(kind, shard),
+                None => report.leases.iter().find(|known| known.lease == lease),
+            };
+            let known = known.ok_or((400, format!("{lease:?} is no lease")))?;
+            let rule = LeaseRule {
+                mode,
+                silence_millis: silence_millis.unwrap_or(known.silence_millis),
+                cool_down_millis: cool_down_millis.unwrap_or(known.cool_down_millis),
+                hand_over_millis: hand_over_millis.unwrap_or(known.hand_over_millis),
+            };
+            let timeout = Nanos::from_millis(timeout_millis);
+            let set = match shard {
+                Some(shard) => engine.admin().set_shard_lease(shard, kind, rule, timeout),
+                None => engine.admin().set_lease(kind, rule, timeout),
+            };
+            set.wait().map_err(duty_refusal)
+        }
+        DutyBody::HandOver { lease, shard, to, timeout_millis } => {
+            let kind = kind(&lease)?;
+            let to = to.map(NodeId);
+            let timeout = Nanos::from_millis(timeout_millis);
+            let handed = match shard {
+                Some(shard) => engine.admin().hand_shard_lease_over(ShardId(shard), kind, to, timeout),
+                None => engine.admin().hand_lease_over(kind, to, timeout),
+            };
+            handed.wait().map_err(duty_refusal)
+        }
+    }
+}
+
+pub(super) fn duty_refusal(error: DutyError) -> Refusal {
+    let is_later = error.is_retryable() || error == DutyError::Stopped;
+    declined(is_later, error)
+}
+
+fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
+    LeaseKind::parse(lease).ok_or((400, format!("{lease:?} is no lease")))
+}
+
+pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport, Refusal> {
+    let shard = shard_for(engine, args.shard, args.impatient)?;
+    let outputs = args.outputs.into_iter().map(NewSegment::at).collect();
+    let options = options(&args.durability, args.timeout_millis)?;
+    let done = shard.batch(FileChanges::compaction(&args.job, outputs, args.sources), options).wait();
+    let done = done.map_err(|error| refusal_in(&shard, &error, &[]))?;
+    Ok(ChangeReport::new(&done, Vec::new()))
+}

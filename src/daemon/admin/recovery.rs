@@ -1,0 +1,44 @@
+//! The recovery of one shard at the admin endpoint.
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::ids::{Nanos, ShardId};
+use crate::daemon::http::{Refusal, parse};
+use crate::handles::engine::Engine;
+use crate::shard::types::duties::DutyError;
+use crate::shard::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
+
+/// Request to recover a shard, or to report what that would do.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct RecoveryBody {
+    pub shard: u32,
+    #[serde(default)]
+    pub confirmed: bool,
+    #[serde(default)]
+    pub accept_loss: bool,
+    pub timeout_millis: u64,
+}
+
+pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refusal> {
+    let args: RecoveryBody = parse(body)?;
+    let mut options = ShardRecoveryOptions::default();
+    (options.confirmed, options.accept_loss) = (args.confirmed, args.accept_loss);
+    let done =
+        engine.admin().recover_shard(ShardId(args.shard), options, Nanos::from_millis(args.timeout_millis));
+    done.wait().map_err(|error| {
+        let code = match &error {
+            ShardRecoveryError::NoSuchShard(_) => 404,
+            ShardRecoveryError::NotContinued(_) | ShardRecoveryError::Cluster(DutyError::Stopped) => 503,
+            ShardRecoveryError::Cluster(error) if error.is_retryable() => 503,
+            ShardRecoveryError::HasMajority(_)
+            | ShardRecoveryError::StillAnswers(_)
+            | ShardRecoveryError::NoSurvivor(_)
+            | ShardRecoveryError::Opening(_)
+            | ShardRecoveryError::FurtherAppends(_)
+            | ShardRecoveryError::Unopened(_)
+            | ShardRecoveryError::NeverVotes(_)
+            | ShardRecoveryError::Cluster(_) => 409,
+        };
+        (code, error.to_string())
+    })
+}

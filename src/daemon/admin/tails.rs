@@ -1,0 +1,158 @@
+//! Serves growing files to tools, piece by piece. Each answer names the place after its bytes, from which the client
+//! goes on.
+
+use serde::{Deserialize, Serialize};
+
+use super::current::become_current;
+use crate::base::ids::{Nanos, ShardId};
+use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::flows::backup::NodeError;
+use crate::handles::engine::Engine;
+use crate::handles::shard::Shard;
+use crate::shard::types::presence::ShardError;
+use crate::shard::types::tail::{FollowError, ShardTails, TailBytes, TailError};
+use crate::state::growing_rules::TailPlace;
+use crate::uring::block_on;
+
+/// Longest time to wait for bytes. Each waiting client has a thread.
+const WAIT_MILLIS_MAX: u64 = 3000;
+/// Time for a leader to commit a removal.
+const REMOVE_TIME: Nanos = Nanos::from_secs(30);
+
+/// Request for the next bytes of a growing file.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct TailBody {
+    pub shard: u32,
+    pub path: String,
+    /// Place of the client, `epoch.generation.offset`. `None` for the beginning of the file.
+    #[serde(default)]
+    pub place: Option<String>,
+    /// Name under which the client's lag is reported.
+    #[serde(default)]
+    pub reader: Option<String>,
+    pub wait_millis: u64,
+    /// Takes a sealed file as the node has it, even if an acknowledged change has replaced it.
+    #[serde(default)]
+    pub stale: bool,
+}
+
+/// First line of the answer to `TailBody`. The bytes follow.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct TailHead {
+    /// Place from which the client goes on.
+    pub place: String,
+    /// Whether the bytes after `place` that the client has were replaced. The answer then has no bytes.
+    pub gap: bool,
+    /// Whether the file is sealed, and the client has all of it.
+    pub end: bool,
+    pub lag_bytes: u64,
+    pub lag_millis: u64,
+}
+
+/// Request to remove a growing file, or to accept its loss.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct TailPathBody {
+    pub shard: u32,
+    pub path: String,
+}
+
+/// Request to make a restored file a growing file.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct TailRestoreBody {
+    pub shard: u32,
+    pub path: String,
+    pub bytes: u64,
+    /// Root of the content's digest tree.
+    pub root: String,
+}
+
+/// Answer to `TailRestoreBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct TailRestoreReport {
+    /// Whether the growing file begins with the content.
+    pub restored: bool,
+}
+
+/// Makes a file of the shard's directory a growing file. Without `may_open`, only compares the growing file with it.
+pub(super) fn restore(
+    engine: &Engine,
+    args: &TailRestoreBody,
+    may_open: bool,
+) -> Result<TailRestoreReport, Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (409, error.to_string()))?;
+    let root = args.root.parse().map_err(|_| (400, "root must be a digest".to_owned()))?;
+    let work = if may_open { Shard::reopen_restored } else { Shard::has_restored };
+    match work(&shard, &args.path, args.bytes, root) {
+        Ok(restored) => Ok(TailRestoreReport { restored }),
+        Err(NodeError::Refused(why)) => Err((409, why)),
+        Err(error) => Err(unavailable(error)),
+    }
+}
+
+/// Lets the voters of a shard change without a growing file.
+pub(super) fn accept_loss(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
+    match shard.admin().accept_tail_loss(&args.path).wait() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", args.path))),
+        Err(error) => Err(unavailable(error)),
+    }
+}
+
+/// Removes a growing file on every node.
+pub(super) fn remove(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
+    match shard.discard_tail(&args.path, REMOVE_TIME).wait() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err((404, format!("shard {} has no growing file {:?}", args.shard, args.path))),
+        Err(error @ TailError::Path { .. }) => Err((400, error.to_string())),
+        Err(error @ (TailError::NoQuorum { .. } | TailError::Stopped | TailError::Busy)) => {
+            Err(unavailable(error))
+        }
+        Err(error) => Err((409, error.to_string())),
+    }
+}
+
+/// Returns the next bytes of a growing file with their head.
+pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
+    let place = args.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
+    let place = place.map_err(|error| (400, error.to_string()))?;
+    let follower = shard.follow_tail(&*args.path).from(place).named(args.reader.unwrap_or_default());
+    let wait = Nanos::from_millis(args.wait_millis.min(WAIT_MILLIS_MAX));
+    let mut read = block_on(follower.clone().next(wait));
+    // A growing file is read without a leader. A sealed one has to be current at its first bytes, and at its end.
+    let is_sealed = || shard.stale().get(&*args.path).wait().is_ok();
+    if !args.stale && read.as_ref().is_ok_and(|found| found.is_end || (place.offset == 0 && is_sealed())) {
+        become_current(&shard, false)?;
+        read = block_on(follower.clone().next(Nanos(0)));
+    }
+    match read {
+        Ok(TailBytes { bytes, place, is_end, lag_bytes, lag_millis, .. }) => {
+            let place = place.to_string();
+            Ok((TailHead { place, gap: false, end: is_end, lag_bytes, lag_millis }, bytes))
+        }
+        Err(FollowError::Gap { from }) => {
+            let head =
+                TailHead { place: from.to_string(), gap: true, end: false, lag_bytes: 0, lag_millis: 0 };
+            Ok((head, Vec::new()))
+        }
+        Err(error @ FollowError::Path { .. }) => Err((400, error.to_string())),
+        Err(error @ FollowError::Removed) => Err((409, error.to_string())),
+        Err(error) => Err(unavailable(error)),
+    }
+}
+
+/// Returns the growing files of all shards on the node, and their readers.
+pub(super) fn all(engine: &Engine) -> Result<ShardTails, Refusal> {
+    let mut all = ShardTails::default();
+    for shard in engine.shards() {
+        let ShardTails { tails, readers, .. } = match shard.admin().tails().or_elsewhere().wait() {
+            Err(ShardError::Elsewhere(_)) => continue,
+            told => told.map_err(unavailable)?,
+        };
+        all.tails.extend(tails);
+        all.readers.extend(readers);
+    }
+    Ok(all)
+}

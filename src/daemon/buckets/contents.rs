@@ -1,0 +1,240 @@
+//! Reads the contents of a restore from the trashes, from live keys or from the command, and verifies them.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use super::job::Job;
+use super::members::{self, PIECE_BYTES, Question, ask_for_bytes, segment_id};
+use super::messages::{FedPiece, Phase, Stop, WantedPiece};
+use super::past::Place;
+use crate::base::ids::{NodeId, ShardId};
+use crate::flows::undelete::TrashSource;
+use crate::handles::engine::Engine;
+use crate::shard::types::buckets::BucketVersion;
+use crate::store::blocking::digests::RootHasher;
+
+/// Time for which a content may be on its way to a trash. A reader keeps it from there, and so does a newer version
+/// that has not landed yet.
+const PENDING_TIME: Duration = Duration::from_secs(30);
+const PENDING_PAUSE: Duration = Duration::from_millis(200);
+/// Time after which a failed read tells of its node, and not of its content.
+const SILENT_TIME: Duration = Duration::from_secs(1);
+/// Most pieces that the command is asked for at a time.
+const PIECES_MAX: usize = 512;
+const DAMAGED: &str = "the content is damaged";
+
+/// Source of the contents of one restore.
+pub(super) struct Contents<'a> {
+    engine: &'a Engine,
+    pub(super) job: &'a Job,
+    /// Shard of the source, and the places of each root there. `None` if the command has a backup.
+    places: Option<Places>,
+    /// Nodes that have not answered. They are asked last.
+    silent: RefCell<BTreeSet<NodeId>>,
+    /// Whether some content has not come in its time. A partial restore then waits for no further one.
+    has_waited: Cell<bool>,
+}
+
+type Places = (ShardId, BTreeMap<String, Vec<Place>>);
+
+/// Content, or the reason why it cannot be had. The outer error ends the restore.
+pub(super) type Read<T> = Result<Result<T, String>, Stop>;
+
+/// Way to read pieces of one content.
+#[derive(Clone, Copy)]
+enum Way {
+    Command,
+    Live(NodeId, ShardId, (u64, u32)),
+    Trash(NodeId, ShardId, (u64, u32)),
+}
+
+impl<'a> Contents<'a> {
+    pub(super) fn new(engine: &'a Engine, job: &'a Job, places: Option<Places>) -> Self {
+        Self { engine, job, places, silent: RefCell::default(), has_waited: Cell::default() }
+    }
+
+    /// Returns contents of at most one piece each.
+    pub(super) fn read_small(
+        &self,
+        versions: &[&BucketVersion],
+    ) -> Result<Vec<Result<Vec<u8>, String>>, Stop> {
+        if self.places.is_some() {
+            let append = |all: &mut Vec<u8>, piece: Vec<u8>| {
+                all.extend(piece);
+                Ok(())
+            };
+            return versions.iter().map(|version| self.read(version, &|| Ok(Vec::new()), &append)).collect();
+        }
+        let mut contents = Vec::new();
+        let mut rest = versions;
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take(PIECES_MAX).take_while(|version| {
+                bytes += version.bytes;
+                bytes <= PIECE_BYTES
+            });
+            let (round, later) = rest.split_at(fitting.count().max(1));
+            let fed = self.job.fetch(round.iter().map(|version| wanted(version, 0)).collect())?;
+            contents.extend(round.iter().zip(fed).map(|(version, piece)| {
+                let content = decode(piece)?;
+                let mut hasher = RootHasher::default();
+                hasher.update(&content);
+                verify(hasher, version).map(|()| content)
+            }));
+            rest = later;
+        }
+        Ok(contents)
+    }
+
+    /// Writes a content into what `begin` returns, from the first place that has it undamaged.
+    pub(super) fn read<T>(
+        &self,
+        version: &BucketVersion,
+        begin: &dyn Fn() -> Result<T, Stop>,
+        write: &impl Fn(&mut T, Vec<u8>) -> Result<(), Stop>,
+    ) -> Read<T> {
+        if version.bytes == 0 {
+            return begin().map(Ok);
+        }
+        let began = Instant::now();
+        loop {
+            let mut reasons = Vec::new();
+            let mut may_come = false;
+            for way in self.ways(version)? {
+                if self.has_waited.get() && self.is_silent(way) {
+                    reasons.push(way.explain("it does not answer"));
+                    continue;
+                }
+                let mut sink = begin()?;
+                match self.copy(version, way, &mut |piece| write(&mut sink, piece))? {
+                    Ok(()) => return Ok(Ok(sink)),
+                    Err(why) => {
+                        may_come |= !matches!(way, Way::Command) && why != DAMAGED;
+                        reasons.push(way.explain(&why));
+                    }
+                }
+            }
+            if !may_come || self.has_waited.get() {
+                return Ok(Err(reasons.join("; ")));
+            } else if began.elapsed() > PENDING_TIME {
+                self.has_waited.set(true);
+                let why = format!("the content of {:?} cannot be read: {}", version.path, reasons.join("; "));
+                return if self.job.order.partial {
+                    Ok(Err(why))
+                } else {
+                    Err(Stop(Phase::Unavailable, why))
+                };
+            }
+            thread::sleep(PENDING_PAUSE);
+        }
+    }
+
+    fn ways(&self, version: &BucketVersion) -> Result<Vec<Way>, Stop> {
+        let Some((shard, places)) = &self.places else { return Ok(vec![Way::Command]) };
+        let places = places.get(&version.root).map_or(&[][..], Vec::as_slice);
+        let trashed = places.iter().filter_map(|place| match *place {
+            Place::Trash(node, id) => Some(Way::Trash(node, *shard, id)),
+            Place::Live(_) => None,
+        });
+        let mut ways = Vec::from_iter(trashed);
+        // A live version may have moved to the trash since the plan, also by this restore.
+        if let Some(&Place::Live(id)) = places.first() {
+            let holders = members::holders(self.engine, *shard)?;
+            ways.extend(holders.iter().map(|node| Way::Live(*node, *shard, id)));
+            ways.extend(holders.iter().map(|node| Way::Trash(*node, *shard, id)));
+        }
+        ways.sort_by_key(|way| self.is_silent(*way));
+        Ok(ways)
+    }
+
+    fn is_silent(&self, way: Way) -> bool {
+        way.node().is_some_and(|node| self.silent.borrow().contains(&node))
+    }
+
+    fn copy(
+        &self,
+        version: &BucketVersion,
+        way: Way,
+        write: &mut dyn FnMut(Vec<u8>) -> Result<(), Stop>,
+    ) -> Read<()> {
+        let mut hasher = RootHasher::default();
+        let mut offset = 0;
+        while offset < version.bytes {
+            self.job.proceed()?;
+            let asked_at = Instant::now();
+            let piece = match self.piece(version, way, offset)? {
+                Ok(piece) if piece.is_empty() => break,
+                Ok(piece) => piece,
+                Err(why) => {
+                    self.silent.borrow_mut().extend(way.node().filter(|_| asked_at.elapsed() > SILENT_TIME));
+                    return Ok(Err(why));
+                }
+            };
+            offset += piece.len() as u64;
+            hasher.update(&piece);
+            if version.bytes > PIECE_BYTES {
+                self.job.note(|progress| progress.moving_bytes = offset);
+            }
+            write(piece)?;
+        }
+        Ok(verify(hasher, version))
+    }
+
+    fn piece(&self, version: &BucketVersion, way: Way, offset: u64) -> Read<Vec<u8>> {
+        Ok(match way {
+            Way::Command => {
+                let fed = self.job.fetch(vec![wanted(version, offset)])?;
+                decode(fed.into_iter().next().expect("a round has as many pieces as were wanted"))
+            }
+            Way::Live(node, shard, id) => {
+                ask_for_bytes(self.engine, node, &Question::Read { shard: shard.0, id, offset })
+                    .map_err(|(_, why)| why)
+            }
+            Way::Trash(node, shard, id) => match version.root.parse() {
+                Ok(root) => self
+                    .engine
+                    .read_trashed(node.0, (shard, segment_id(id), root), offset)
+                    .map_err(|error| error.to_string()),
+                Err(_) => Err(DAMAGED.to_owned()),
+            },
+        })
+    }
+}
+
+impl Way {
+    fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Command => None,
+            Self::Live(node, ..) | Self::Trash(node, ..) => Some(node),
+        }
+    }
+
+    fn explain(self, why: &str) -> String {
+        match self {
+            Self::Command => format!("the backup: {why}"),
+            Self::Live(node, ..) => format!("node {node}: {why}"),
+            Self::Trash(node, ..) => format!("the trash of node {node}: {why}"),
+        }
+    }
+}
+
+fn wanted(version: &BucketVersion, offset: u64) -> WantedPiece {
+    WantedPiece { root: version.root.clone(), offset, bytes: (version.bytes - offset).min(PIECE_BYTES) }
+}
+
+fn decode(piece: FedPiece) -> Result<Vec<u8>, String> {
+    let text = piece.content.ok_or_else(|| piece.error.unwrap_or_default())?;
+    let mut bytes = vec![0; text.len()];
+    let count = STANDARD.decode_slice(text, &mut bytes).map_err(|error| error.to_string())?;
+    bytes.truncate(count);
+    Ok(bytes)
+}
+
+fn verify(hasher: RootHasher, version: &BucketVersion) -> Result<(), String> {
+    if hasher.finish().to_string() == version.root { Ok(()) } else { Err(DAMAGED.to_owned()) }
+}

@@ -1,0 +1,221 @@
+//! Deletes the keys and aborts the uploads that the rules of their buckets say are old (decision D48).
+//!
+//! Every node that may write a shard does so. Each deletion requires the version and the rules that the node has seen,
+//! so the nodes need not agree on a turn, and a stale manifest does no harm.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+use std::{io, mem, thread};
+
+use super::change::commit;
+use super::due::{Due, agreed_time};
+use super::members::{self, Question, ask_each};
+use crate::base::buckets::BUCKET_EXPIRY;
+use crate::base::ids::{SegmentId, ShardId};
+use crate::base::problems::{Problem, ProblemKind};
+use crate::daemon::clock::since_epoch;
+use crate::handles::bucket_limits::{old_uploads, old_versions, ruled_buckets};
+use crate::handles::duties::known_bucket_shards;
+use crate::handles::engine::Engine;
+use crate::handles::shard::Shard;
+use crate::s3::{ExpiryRules, key_of};
+use crate::shard::types::batch::Batch;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::condition::Condition;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::reply::NoAnswer;
+use crate::state::cluster::Capability;
+use crate::uring::block_on;
+
+/// Interval between two looks at the rules.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Seconds after which a bucket is walked again. Keys become due only at midnight, but a node may get them late.
+const WALK_SECONDS: u64 = 3600;
+
+/// Version of a bucket's rules, and the hour in which they were carried out.
+type Walked = (ShardId, SegmentId, u64);
+
+/// Results of one look at the rules.
+#[derive(Default)]
+struct Look {
+    walked: BTreeSet<Walked>,
+    /// Whether this node's clock is in a later hour than those of a majority.
+    is_ahead: bool,
+    problems: Vec<Problem>,
+}
+
+/// Early end of a walk. The next look begins it again.
+enum Halt {
+    /// Another node or a client was first, or the shard is not this node's to write.
+    Overtaken,
+    Failed(String),
+}
+
+/// Walk through one bucket.
+struct Walk<'a> {
+    engine: &'a Engine,
+    shard: &'a Shard,
+    bucket: &'a str,
+    record: SegmentId,
+    rules: SegmentId,
+    /// Time in seconds since 1970: first by this node's clock, and by that of a majority before any deletion.
+    now: u64,
+    is_agreed: bool,
+}
+
+/// Obeys the rules of the buckets in this node's shards, until the node stops.
+pub fn expire(engine: Engine) -> io::Result<()> {
+    let work = move || {
+        let reporter = engine.problem_reporter();
+        let mut last = Look::default();
+        loop {
+            thread::sleep(INTERVAL);
+            let shards = match known_bucket_shards(&engine).wait() {
+                Ok(shards) => shards,
+                Err(NoAnswer::Busy) => continue,
+                Err(NoAnswer::Stopped) => return,
+            };
+            let own_time = since_epoch().as_secs();
+            // A clock that is ahead goes by the majority's hour. Its walks then repeat when the others catch up.
+            let agreed = if last.is_ahead { majority_time(&engine).ok() } else { None };
+            let now = agreed.map_or(own_time, |agreed| agreed.min(own_time));
+            let mut look = Look { is_ahead: hour(now) < hour(own_time), ..Look::default() };
+            for shard in shards.into_iter().filter(|_| engine.check_duty(Capability::Ingest).is_ok()) {
+                look.at_shard(&engine, shard, now, &last.walked);
+            }
+            reporter.set(mem::take(&mut look.problems));
+            last = look;
+        }
+    };
+    thread::Builder::new().name("ringway-expiry".to_owned()).spawn(work).map(drop)
+}
+
+fn hour(seconds: u64) -> u64 {
+    seconds / WALK_SECONDS
+}
+
+/// Returns the latest time that the clocks of a majority have reached.
+fn majority_time(engine: &Engine) -> Result<u64, String> {
+    let nodes = members::all(engine).map_err(|(_, why)| why)?;
+    let told = ask_each::<u64>(engine, &nodes, &Question::Clock);
+    let agreed = agreed_time(told.into_iter().map(|(_, time)| time.ok()).collect());
+    agreed.ok_or_else(|| "no majority of the nodes tells its time".to_owned())
+}
+
+impl Look {
+    /// Walks the buckets of a shard that have not had this hour's walk `before`.
+    fn at_shard(&mut self, engine: &Engine, id: ShardId, now: u64, before: &BTreeSet<Walked>) {
+        let Ok(shard) = members::handle(engine, id.0) else { return };
+        // The shard is elsewhere, or has a problem of its own.
+        let Ok(buckets) = block_on(ruled_buckets(&shard.stale())) else { return };
+        for (bucket, record, rules) in buckets {
+            let mut walk =
+                Walk { engine, shard: &shard, bucket: &bucket, record, rules, now, is_agreed: false };
+            let result = if before.contains(&(id, rules, hour(now))) { Ok(()) } else { walk.run() };
+            match result {
+                Ok(()) => {
+                    self.walked.insert((id, rules, hour(walk.now)));
+                    self.is_ahead |= hour(walk.now) < hour(now);
+                }
+                Err(Halt::Overtaken) => {}
+                Err(Halt::Failed(why)) => {
+                    let what = format!("old keys or uploads of the bucket {bucket} are not deleted: {why}");
+                    let remedy = "the node tries again by itself; `ringway cluster` shows the other problems";
+                    self.problems.push(Problem::new(ProblemKind::ExpiryWaits, what, remedy).in_shard(id));
+                }
+            }
+        }
+    }
+}
+
+impl Walk<'_> {
+    /// Takes all that is due at `self.now`.
+    fn run(&mut self) -> Result<(), Halt> {
+        let stored = block_on(async { self.shard.stale().get(self.rules).await?.read(..).await })?;
+        let rules: ExpiryRules = serde_json::from_slice(&stored)
+            .map_err(|why| Halt::Failed(format!("its rules are not understood: {why}")))?;
+        for due in Due::of(&rules.rules, |rule| rule.key_days) {
+            self.delete_keys(&due)?;
+        }
+        for due in Due::of(&rules.rules, |rule| rule.upload_days) {
+            self.abort_uploads(&due)?;
+        }
+        Ok(())
+    }
+
+    fn delete_keys(&mut self, due: &Due<'_>) -> Result<(), Halt> {
+        let prefix = format!("{}/{}", self.bucket, due.prefix);
+        let mut position = Some(prefix.clone());
+        let mut deleted = 0;
+        while let Some(from) = position.clone() {
+            let mut page =
+                block_on(old_versions(&self.shard.stale(), prefix.clone(), from, due.until(self.now)))?;
+            // The file of a folder's key has a longer name than that key.
+            page.found.retain(|(path, _)| key_of(self.bucket, path).starts_with(due.prefix));
+            if !page.found.is_empty() {
+                if !self.is_agreed {
+                    self.agree_on_time()?;
+                    continue;
+                }
+                let delete = |batch: Batch, (path, id): &(String, SegmentId)| {
+                    batch.require(Condition::segment(path, *id)).delete(path).reason("expiry")
+                };
+                commit(self.shard, || page.found.iter().fold(self.batch(), delete))?;
+                deleted += page.found.len();
+            }
+            position = page.next;
+        }
+        if deleted > 0 {
+            tracing::info!(bucket = self.bucket, prefix = ?due.prefix, days = due.days, deleted, "keys have expired");
+        }
+        Ok(())
+    }
+
+    fn abort_uploads(&mut self, due: &Due<'_>) -> Result<(), Halt> {
+        let mut position = Some((due.prefix.to_owned(), String::new()));
+        while let Some(from) = position.clone() {
+            let stale = self.shard.stale();
+            let page =
+                block_on(old_uploads(&stale, self.record, due.prefix.to_owned(), from, due.until(self.now)))?;
+            if !page.found.is_empty() && !self.is_agreed {
+                self.agree_on_time()?;
+                continue;
+            }
+            for upload in &page.found {
+                commit(self.shard, || upload.end_with(self.batch()))?;
+                tracing::info!(bucket = self.bucket, key = ?upload.key, days = due.days, "an upload has expired");
+            }
+            position = page.next;
+        }
+        Ok(())
+    }
+
+    /// Returns a batch that fails if the rules have changed. They end with their bucket.
+    fn batch(&self) -> Batch {
+        Batch::new().require(Condition::segment(format!("{BUCKET_EXPIRY}{}", self.bucket), self.rules))
+    }
+
+    /// Lowers the time to one that the clocks of a majority have reached.
+    fn agree_on_time(&mut self) -> Result<(), Halt> {
+        let agreed = majority_time(self.engine).map_err(Halt::Failed)?;
+        self.now = self.now.min(agreed);
+        self.is_agreed = true;
+        Ok(())
+    }
+}
+
+impl From<LocateError> for Halt {
+    fn from(error: LocateError) -> Self {
+        if matches!(error, LocateError::NotFound) { Self::Overtaken } else { Self::Failed(error.to_string()) }
+    }
+}
+
+impl From<ChangeError> for Halt {
+    fn from(error: ChangeError) -> Self {
+        if matches!(error, ChangeError::ConditionFailed { .. } | ChangeError::NotHolder { .. }) {
+            Self::Overtaken
+        } else {
+            Self::Failed(error.to_string())
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Asks the members for the versions that a bucket has, and for the notes of those that it had.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::list::ask_for_figures;
+use super::members::{self, Question, ask, ask_each};
+use super::past::{Evidence, NodeNotes};
+use crate::base::buckets::{NotedRange, bucket_of, reach};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::daemon::http::{Refusal, unavailable};
+use crate::flows::undelete::{TrashSelection, TrashSource};
+use crate::handles::engine::Engine;
+use crate::s3::record_of;
+use crate::shard::types::buckets::{LivePage, NotePage};
+use crate::store::segment::TrashCause;
+
+/// Returns the record of a bucket, and its keys with a prefix, from the first holder that answers.
+///
+/// The pages are of different moments. A version that goes meanwhile has a note by the index of the result.
+pub(super) fn live(engine: &Engine, shard: ShardId, bucket: &str, prefix: &str) -> Result<LivePage, Refusal> {
+    let mut refusal = unavailable(format!("no node has shard {shard}"));
+    for node in members::holders(engine, shard)? {
+        match live_at(engine, node, shard, bucket, prefix) {
+            Ok(live) => return Ok(live),
+            Err((code, why)) => refusal = (code, format!("shard {shard}: {why}")),
+        }
+    }
+    Err(refusal)
+}
+
+/// Returns all that these members know of the past of a bucket's keys with a prefix.
+pub(super) fn evidence(
+    engine: &Engine,
+    nodes: &[NodeId],
+    shard: ShardId,
+    bucket: &str,
+    prefix: &str,
+) -> Result<Evidence, Refusal> {
+    let live = live(engine, shard, bucket, prefix)?;
+    let question = |after| Question::Notes {
+        shard: shard.0,
+        bucket: bucket.to_owned(),
+        prefix: prefix.to_owned(),
+        after,
+    };
+    let mut evidence = Evidence::new(live);
+    for (node, first) in ask_each::<NotePage>(engine, nodes, &question(None)) {
+        let mut page = first;
+        let mut told: Option<NodeNotes> = None;
+        loop {
+            let NotePage { notes, next, era, ranges } = match page {
+                Ok(page) => page,
+                Err((_, why)) => break evidence.silent.push(why),
+            };
+            notes.into_iter().for_each(|note| evidence.add_note(node, note));
+            let mut so_far = told.take().unwrap_or_else(|| NodeNotes { era, ranges: ranges[0].clone() });
+            ranges.iter().for_each(|ranges| so_far.narrow(era, ranges));
+            let Some(next) = next else { break evidence.noted.push(so_far) };
+            told = Some(so_far);
+            page = ask(engine, node, &question(Some(next)));
+        }
+    }
+    Ok(evidence)
+}
+
+/// Returns the selected keys of buckets whose last deletion precedes a gap in the notes of all members. They may have
+/// had a later version, of which no trash knows.
+pub(crate) fn maybe_not_last(
+    engine: &Engine,
+    shard: ShardId,
+    selection: &TrashSelection,
+) -> Result<Vec<String>, Refusal> {
+    let has_buckets =
+        engine.admin().cluster().wait().is_ok_and(|cluster| cluster.bucket_shards.contains(&shard.0));
+    if selection.segment.is_some() || !has_buckets {
+        return Ok(Vec::new());
+    }
+    let nodes = ask_for_figures(engine, &members::all(engine)?, &[]).0.remove(&shard.0).unwrap_or_default();
+    let Some((applied, era)) = nodes.values().filter_map(|one| one.applied.zip(one.era)).max() else {
+        return Ok(Vec::new());
+    };
+    let ranges = nodes.values().filter(|one| one.noted_era == era).flat_map(|one| one.noted.iter().copied());
+    let ranges: Vec<NotedRange> = ranges.collect();
+    let whole_since = reach(ranges.iter().copied(), applied);
+    let Some(whole_since) = whole_since.filter(|since| ranges.iter().any(|range| range.to < since.index))
+    else {
+        return Ok(Vec::new());
+    };
+    let buckets =
+        BTreeSet::from_iter(nodes.values().flat_map(|one| &one.trashed).map(|bucket| &*bucket.name));
+    let listed = engine.trashed(shard, selection).map_err(unavailable)?.files;
+    let mut last_deletions = BTreeMap::new();
+    for file in listed.into_iter().filter(|file| file.cause == TrashCause::Deleted) {
+        if bucket_of(&file.path).is_some_and(|bucket| buckets.contains(bucket)) {
+            last_deletions.insert(file.path, file.removed_at);
+        }
+    }
+    last_deletions.retain(|_, at| *at < whole_since.time / Nanos::SECOND.0);
+    Ok(last_deletions.into_keys().collect())
+}
+
+fn live_at(
+    engine: &Engine,
+    node: NodeId,
+    shard: ShardId,
+    bucket: &str,
+    prefix: &str,
+) -> Result<LivePage, Refusal> {
+    let page = |prefix: &str, from: String| {
+        ask::<LivePage>(engine, node, &Question::Live { shard: shard.0, prefix: prefix.to_owned(), from })
+    };
+    let record = record_of(bucket);
+    let mut all = page(&record, record.clone())?;
+    all.versions.retain(|(version, _)| version.path == record);
+    let keys = format!("{bucket}/{prefix}");
+    let mut from = keys.clone();
+    loop {
+        let LivePage { versions, has_more, index, clock } = page(&keys, from)?;
+        from = versions.last().map(|(last, _)| format!("{}\0", last.path)).unwrap_or_default();
+        all.versions.extend(versions);
+        if !has_more {
+            return Ok(LivePage { versions: all.versions, has_more, index, clock });
+        }
+    }
+}

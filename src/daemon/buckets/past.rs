@@ -1,0 +1,234 @@
+//! Derives the state of a bucket at one place of its log. Pure.
+//!
+//! A version was in that state if its entry precedes the place, and its removal does not. The manifest has the versions
+//! that are still there, and the notes have the others. The state is exact if the notes have no gap since that place.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use humantime::format_rfc3339_seconds;
+
+use crate::base::buckets::{Doubt, Life, Moment, NotedRange, Stamp, reach};
+use crate::base::ids::{Nanos, NodeId};
+use crate::shard::types::buckets::{BucketNote, BucketVersion, LivePage};
+
+/// Most places that are tried for one content. Many keys may share it.
+const PLACES_MAX: usize = 16;
+
+/// Lead over this node's clock from which the time of an entry is known to be wrong.
+const LEAD_MAX: u64 = 60 * Nanos::SECOND.0;
+
+/// Log index and ordinal of a segment.
+pub(super) type Id = (u64, u32);
+
+/// Versions and notes of a bucket's keys, as the members have told them.
+pub(super) struct Evidence {
+    pub(super) live: LivePage,
+    removed: BTreeMap<(Id, String), Removed>,
+    /// Ranges of each member that has told all of its notes.
+    pub(super) noted: Vec<NodeNotes>,
+    /// Reasons why the other members have not.
+    pub(super) silent: Vec<String>,
+}
+
+/// Ranges in which one member has lacked no note.
+pub(super) struct NodeNotes {
+    pub(super) era: u64,
+    pub(super) ranges: Vec<NotedRange>,
+}
+
+struct Removed {
+    version: BucketVersion,
+    life: Option<Life>,
+    /// Members whose trash has the content, or expects it.
+    nodes: Vec<NodeId>,
+}
+
+/// Place from which a content can be read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Place {
+    Live(Id),
+    Trash(NodeId, Id),
+}
+
+/// State of a bucket at one place of its log.
+#[derive(Default)]
+pub(super) struct PastState {
+    /// Record and keys, by their paths.
+    pub(super) versions: BTreeMap<String, BucketVersion>,
+    /// Places of each content, by its root.
+    pub(super) places: BTreeMap<String, Vec<Place>>,
+    /// Last entry of the state that is known to have changed these versions.
+    pub(super) index: u64,
+    /// Reason why versions may be missing.
+    pub(super) gap: Option<String>,
+}
+
+impl NodeNotes {
+    /// Keeps the parts that later ranges of the member have too. It may have forgotten a note between two pages.
+    pub(super) fn narrow(&mut self, era: u64, later: &[NotedRange]) {
+        let later = if era == self.era { later } else { &[] };
+        let shared = |own: &NotedRange, other: &NotedRange| {
+            NotedRange { to: own.to.min(other.to), ..*own }.after(other.from)
+        };
+        self.ranges =
+            self.ranges.iter().flat_map(|own| later.iter().filter_map(|other| shared(own, other))).collect();
+    }
+}
+
+impl Evidence {
+    pub(super) fn new(live: LivePage) -> Self {
+        Self { live, removed: BTreeMap::new(), noted: Vec::new(), silent: Vec::new() }
+    }
+
+    pub(super) fn add_note(&mut self, node: NodeId, note: BucketNote) {
+        let BucketNote { version, life, is_kept, is_pending } = note;
+        let era = self.era();
+        let key = (version.id, version.root.clone());
+        let known = self.removed.entry(key).or_insert_with(|| Removed {
+            version: BucketVersion::default(),
+            life: None,
+            nodes: Vec::new(),
+        });
+        // A node that got a snapshot has no time, and one that found the file at a start has no labels either.
+        let worth = |life: Option<Life>| life.map(|life| Some(life.era) == era);
+        if known.version.path.is_empty() || worth(life) > worth(known.life) {
+            (known.version, known.life) = (version, life);
+        }
+        if is_kept || is_pending {
+            known.nodes.push(node);
+        }
+    }
+
+    /// Returns the first time of the log's era, if the log has a time.
+    pub(super) fn era(&self) -> Option<u64> {
+        self.live.clock.as_ref().map(|clock| clock.era.time)
+    }
+
+    /// Returns the state at a time, or after the entry `ceiling` if that is earlier. Times are in nanoseconds.
+    pub(super) fn state_at(&self, time: u64, present: u64, ceiling: u64) -> PastState {
+        let (moment, after, gap) = match self.whole_since(time, present) {
+            Ok((moment, after)) => (moment.at_most(ceiling), Some(after), None),
+            Err(gap) => (Moment::by_time(time), None, Some(gap)),
+        };
+        let mut state = PastState {
+            gap,
+            index: after.map_or(0, |after| after.index.min(ceiling)),
+            ..PastState::default()
+        };
+        // A version of an early release has no time. It is only known to precede the era.
+        let is_in_era = after.is_some() || self.era().is_some_and(|era| era <= time);
+        let live = self.live.versions.iter().map(|(version, began)| (version, *began, None));
+        // Notes from before the gap-free part may be of entries that a recovery has left out.
+        let counts = |life: &Life| {
+            after.is_none_or(|after| Some(life.era) == self.era() && life.ended.index > after.index)
+        };
+        let removed = self.removed.values().filter_map(|one| Some((&one.version, one.life.filter(counts)?)));
+        for (version, began, ended) in
+            live.chain(removed.map(|(version, life)| (version, life.began, Some(life.ended))))
+        {
+            let began = Stamp { index: version.id.0, time: began };
+            let earlier = [began].into_iter().chain(ended).filter(|stamp| moment.follows(*stamp));
+            state.index = earlier.map(|stamp| stamp.index).fold(state.index, u64::max);
+            let is_newest = state.versions.get(&version.path).is_none_or(|other| other.id < version.id);
+            let is_removed = |ended| moment.follows(ended);
+            if moment.follows(began)
+                && (began.time > 0 || is_in_era)
+                && !ended.or_else(|| self.removal_of(version, counts)).is_some_and(is_removed)
+                && is_newest
+            {
+                state.versions.insert(version.path.clone(), version.clone());
+            }
+        }
+        state.places = state.versions.values().map(|version| (version.root.clone(), Vec::new())).collect();
+        for (version, _) in &self.live.versions {
+            state
+                .places
+                .get_mut(&version.root)
+                .into_iter()
+                .for_each(|places| places.push(Place::Live(version.id)));
+        }
+        for Removed { version, nodes, .. } in self.removed.values() {
+            let places = state.places.get_mut(&version.root).filter(|places| places.len() < PLACES_MAX);
+            places
+                .into_iter()
+                .for_each(|places| places.extend(nodes.iter().map(|node| Place::Trash(*node, version.id))));
+        }
+        state.places.values_mut().for_each(|places| places.truncate(PLACES_MAX));
+        state
+    }
+
+    /// Returns the number of paths with a prefix that were written after a time, and within its second.
+    pub(super) fn written_later_in_second(&self, time: u64, prefix: &str) -> u64 {
+        let live = self.live.versions.iter().map(|(version, began)| (version, *began));
+        let removed = self.removed.values().filter_map(|one| Some((&one.version, one.life?.began)));
+        let later = live.chain(removed).filter(|(version, began)| {
+            *began > time
+                && began / Nanos::SECOND.0 == time / Nanos::SECOND.0
+                && version.path.starts_with(prefix)
+        });
+        BTreeSet::from_iter(later.map(|(version, _)| &version.path)).len() as u64
+    }
+
+    /// Returns the removal of a version that has gone since the manifest listed it.
+    fn removal_of(&self, version: &BucketVersion, counts: impl Fn(&Life) -> bool) -> Option<Stamp> {
+        Some(self.removed.get(&(version.id, version.root.clone()))?.life.filter(counts)?.ended)
+    }
+
+    fn first_change_after(&self, moment: Moment) -> Option<Stamp> {
+        let live =
+            self.live.versions.iter().map(|(version, time)| Stamp { index: version.id.0, time: *time });
+        let removed = self.removed.values().filter_map(|one| {
+            let life = one.life.filter(|life| Some(life.era) == self.era())?;
+            Some([Stamp { index: one.version.id.0, time: life.began }, life.ended])
+        });
+        live.chain(removed.flatten()).filter(|stamp| !moment.follows(*stamp)).min()
+    }
+
+    /// Returns the place of a time, and the entry after which the notes have no gap. The error says what is lacking.
+    fn whole_since(&self, time: u64, present: u64) -> Result<(Moment, Stamp), String> {
+        let Some(clock) = &self.live.clock else {
+            return Err(
+                "the log of the bucket's shard has no time yet, as just after an upgrade or a recovery"
+                    .to_owned(),
+            );
+        };
+        let moment = clock.moment(time, present).map_err(|Doubt { from, until }| {
+            format!(
+                "the clocks of the shard's leaders have differed, so the times from {} to {} name no single state",
+                text_of(from - from % Nanos::SECOND.0),
+                text_of(until)
+            )
+        })?;
+        if let Some(next) = self.first_change_after(moment).filter(|next| next.time > present + LEAD_MAX) {
+            return Err(format!(
+                "the next change after that time is dated {}, by a clock that was ahead, so it may have come earlier",
+                text_of(next.time)
+            ));
+        }
+        let ranges = self
+            .noted
+            .iter()
+            .filter(|one| one.era == clock.era.time)
+            .flat_map(|one| one.ranges.iter().copied());
+        let why = match reach(ranges, self.live.index) {
+            Some(after) if moment.follows(after) => return Ok((moment, after)),
+            Some(after) if after.index <= clock.era.index => format!(
+                "the log has times only since {}, when the shard got its first bucket, an upgrade or a recovery",
+                text_of(after.time)
+            ),
+            Some(after) => {
+                format!("the nodes have notes of the bucket's changes only since {}", text_of(after.time))
+            }
+            None => {
+                "no node has notes of the bucket's changes; see `[trash]` in their configurations".to_owned()
+            }
+        };
+        Err([why].into_iter().chain(self.silent.iter().cloned()).collect::<Vec<_>>().join("; "))
+    }
+}
+
+/// Returns the first whole second from a time on, as `--at` takes it.
+fn text_of(time: u64) -> String {
+    let seconds = std::time::Duration::from_secs(time.div_ceil(Nanos::SECOND.0));
+    format_rfc3339_seconds(std::time::UNIX_EPOCH + seconds).to_string()
+}

@@ -1,0 +1,299 @@
+//! State of the cuts for the admin endpoint, and its requests to the keepers.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Directory, all, run_keeper};
+use crate::base::ids::ShardId;
+use crate::daemon::clock::since_epoch;
+use crate::daemon::http::{Refusal, unavailable};
+use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
+use crate::flows::cuts::{About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Shown};
+use crate::handles::engine::Engine;
+use crate::shard::types::reply::Reply;
+use crate::shard::types::status::NodeStatus;
+
+/// Longest wait for a writer's look. A writer does not look while its cut waits for a majority.
+const LOOK_TIME: Duration = Duration::from_secs(5);
+
+/// Cuts of a shard, as this node knows them.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct ShardCuts {
+    pub shard: u32,
+    /// Whether this node makes the cuts.
+    pub is_writer: bool,
+    /// Number of the last cut, the node that has made it, and its age.
+    pub last: Option<u64>,
+    pub last_node: Option<u64>,
+    pub last_age_millis: Option<u64>,
+    /// Number of the cut that the directory has.
+    pub landed: Option<u64>,
+    /// Age of the oldest commit that is in no cut.
+    pub uncut_age_millis: Option<u64>,
+    /// Number of the kept cuts, and the size of the files that only they have. Only the writer knows these.
+    #[serde(default)]
+    pub kept_cuts: Option<u64>,
+    #[serde(default)]
+    pub kept_bytes: Option<u64>,
+    /// Files that the patterns exclude on the writer, their size, and the path of the largest one.
+    #[serde(default)]
+    pub excluded_files: Option<u64>,
+    #[serde(default)]
+    pub excluded_bytes: Option<u64>,
+    #[serde(default)]
+    pub largest_excluded: Option<String>,
+    /// Whether `ringway run` has an engine on this node, and whether one such command waits.
+    pub engine_runs: bool,
+    pub(crate) runner_waits: bool,
+}
+
+/// Request to wait until a majority has the engine's commits.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct WaitBody {
+    pub shard: u32,
+    pub timeout_millis: u64,
+    /// Files that the cut has to have. A path is absolute, or begins at the directory.
+    #[serde(default)]
+    pub paths: Vec<String>,
+}
+
+/// Answer to `WaitBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct WaitReport {
+    /// Number of the cut that has the commits. `None` if the engine has never committed.
+    pub cut: Option<u64>,
+    /// Confirmed paths, from the directory.
+    pub paths: Vec<String>,
+}
+
+/// Thread of a request that waits for a keeper's answer.
+struct Parked(Thread);
+
+impl Wake for Parked {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// Returns the state of the shards that have a cut, or a section on this node.
+pub fn status() -> Vec<ShardCuts> {
+    let engines = run_keeper::figures();
+    let of = |(shard, directory): (u32, Directory)| {
+        let engine = engines.iter().find(|engine| engine.shard == shard);
+        let status = directory.control.status();
+        let kept = status.is_writer.then_some(&status.kept);
+        let excluded =
+            directory.excluded.as_ref().and_then(|counter| counter.last()).filter(|_| status.is_writer);
+        (directory.has_section || status.last.is_some()).then(|| ShardCuts {
+            shard,
+            is_writer: status.is_writer,
+            last: status.last.map(|cut| cut.number),
+            last_node: status.last.map(|cut| cut.node.0),
+            last_age_millis: status.last.map(|cut| age(cut.time)),
+            landed: status.landed.map(|cut| cut.number),
+            uncut_age_millis: status.uncut_since.map(age),
+            kept_cuts: kept.map(|kept| kept.len() as u64),
+            kept_bytes: kept.map(|kept| kept.iter().fold(0, |sum, one| one.bytes.saturating_add(sum))),
+            excluded_files: excluded.as_ref().map(|one| one.files),
+            excluded_bytes: excluded.as_ref().map(|one| one.bytes),
+            largest_excluded: excluded.and_then(|one| one.largest),
+            engine_runs: engine.is_some_and(|engine| engine.runs),
+            runner_waits: engine.is_some_and(|engine| engine.waits),
+        })
+    };
+    all().into_iter().filter_map(of).collect()
+}
+
+/// Returns the milliseconds since a time. Another node's clock may be ahead.
+fn age(time: i128) -> u64 {
+    let now = since_epoch().as_nanos().cast_signed();
+    u64::try_from(now.saturating_sub(time) / 1_000_000).unwrap_or(0)
+}
+
+/// Returns the shards whose directory has a section, and has not had the last cut.
+pub(crate) fn lacking_last_cut() -> Vec<u32> {
+    let is_behind =
+        |directory: &Directory| directory.has_section && !directory.control.status().has_caught_up;
+    all().iter().filter(|(_, directory)| is_behind(directory)).map(|(shard, _)| *shard).collect()
+}
+
+/// Returns a status that is not ready while a directory with a section has not had the last cut.
+pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
+    let lacking = lacking_last_cut();
+    for shard in status.shards.iter_mut().filter(|shard| lacking.contains(&shard.shard)) {
+        status
+            .not_ready
+            .push(format!("the directory of shard {} does not have the last cut yet", shard.shard));
+        (shard.ready, status.ready) = (false, false);
+    }
+    status
+}
+
+/// Waits until a majority has everything that the directory has now.
+pub fn wait(engine: &Engine, args: &WaitBody) -> Result<WaitReport, Refusal> {
+    let control = with_section(args.shard)?.control;
+    let directory = engine.config().segments_dir(ShardId(args.shard));
+    let paths = args.paths.iter().map(|path| inside(&directory, path)).collect::<Result<Vec<_>, _>>()?;
+    let reply = control.ask_about(CutRequest::Wait, About { paths: paths.clone(), ..About::default() });
+    let cut = answer_within(reply, Duration::from_millis(args.timeout_millis))?;
+    Ok(WaitReport { cut: cut.map(|cut| cut.number), paths })
+}
+
+/// Returns the path that a cut has for a file of the directory. Links above the file are followed.
+fn inside(directory: &Path, given: &str) -> Result<String, Refusal> {
+    let whole = directory.join(given);
+    let real = |folder: &Path| {
+        folder.canonicalize().map_err(|error| (409, format!("{given:?} is in no cut: {error}")))
+    };
+    let outside = || (409, format!("{given:?} is no file below {}, so no cut has it", directory.display()));
+    let (Some(folder), Some(Component::Normal(name))) = (whole.parent(), whole.components().next_back())
+    else {
+        return Err(outside());
+    };
+    let path: PathBuf = real(folder)?.join(name);
+    path.strip_prefix(real(directory)?)
+        .ok()
+        .and_then(Path::to_str)
+        .filter(|path| !path.is_empty())
+        .map(str::to_owned)
+        .ok_or_else(outside)
+}
+
+/// Answers a request about held deletions and kept cuts. Returns `None` if the shard has no section with markers.
+pub fn deletions(args: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
+    Some(decide(&with_section(args.shard).ok()?, args))
+}
+
+fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
+    let send = |request, shown| {
+        let about = About { paths: Vec::new(), cut: args.cut, shown };
+        answer_within(control.ask_about(request, about), Duration::from_millis(args.timeout_millis))
+    };
+    let (before, is_read) = match listed(control, args) {
+        Ok(status) => (status, true),
+        // The decision is about the directory then, and leaves the kept cuts alone.
+        Err((_, why)) if args.cut.is_none() && control.status().gives_no_cut => {
+            tracing::warn!(shard = args.shard, why, "the list of deletions lacks the kept cuts");
+            (CutStatus { kept: Vec::new(), ..control.status() }, true)
+        }
+        Err(refusal) if args.action == DeletionsAction::List => return Err(refusal),
+        Err(_) => (CutStatus { kept: Vec::new(), ..control.status() }, false),
+    };
+    let (list_id, shown) = shown(&before, args.cut, is_read);
+    let mut kept = before.kept;
+    let mut returned = None;
+    match args.action {
+        DeletionsAction::List => kept.retain(|one| args.cut.is_none_or(|cut| cut == one.cut.number)),
+        DeletionsAction::Confirm => {
+            args.check_list(&list_id)?;
+            send(CutRequest::Confirm, args.list_id.as_ref().map(|_| shown))?;
+            let left = control.status().kept;
+            kept.retain(|one| left.iter().all(|other| other.cut != one.cut));
+        }
+        DeletionsAction::Discard => {
+            let back = send(CutRequest::Discard, None)?;
+            kept.retain(|one| Some(one.cut) == back);
+            returned = Some(control.status().returned);
+        }
+    }
+    // A decision without a number is about the directory if that gives no cut, and leaves the kept cuts alone.
+    let of_kept =
+        kept.iter().filter(|_| !before.gives_no_cut || args.cut.is_some()).flat_map(|one| one.files.keys());
+    let paths = match &returned {
+        Some(returned) => BTreeSet::from_iter(returned.iter()),
+        None => BTreeSet::from_iter(before.held.keys().filter(|_| args.cut.is_none()).chain(of_kept)),
+    };
+    let report = |one: &KeptCut| KeptReport {
+        cut: one.cut.number,
+        age_millis: age(one.cut.time),
+        head: one.head.clone(),
+        is_held: one.is_held,
+        files: one.files.len() as u64,
+        bytes: one.bytes,
+        paths: one.files.keys().take(DeletionsReport::PATHS_MAX).cloned().collect(),
+    };
+    Ok(DeletionsReport {
+        cuts: kept.iter().map(report).collect(),
+        gives_no_cut: before.gives_no_cut && args.cut.is_none(),
+        list_id: (args.action != DeletionsAction::Discard).then_some(list_id),
+        ..DeletionsReport::of(paths.into_iter().cloned().collect())
+    })
+}
+
+/// Returns what a confirmation would delete, after the id of that list. Kept cuts that cannot be read have an empty id.
+fn shown(status: &CutStatus, cut: Option<u64>, is_read: bool) -> (String, Shown) {
+    if !is_read {
+        return (String::new(), Shown { gives_no_cut: false, held: Arc::default(), kept: None });
+    }
+    let gives_no_cut = status.gives_no_cut && cut.is_none();
+    let held = if cut.is_none() { Arc::clone(&status.held) } else { Arc::default() };
+    let is_meant = |one: &&KeptCut| !gives_no_cut && cut.is_none_or(|cut| cut == one.cut.number);
+    let kept = Vec::from_iter(status.kept.iter().filter(is_meant).cloned());
+    let of_kept = Vec::from_iter(kept.iter().map(|one| (&one.head, &one.files)));
+    (DeletionsReport::id_of(&(gives_no_cut, &held, of_kept)), Shown { gives_no_cut, held, kept: Some(kept) })
+}
+
+/// Returns the status with the kept cuts, and with the losses of a look that has begun after the call.
+fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refusal> {
+    let status = control.status();
+    let time = Duration::from_millis(args.timeout_millis);
+    let list = |time| answer_within(control.ask(CutRequest::List), time).map(|_| control.status());
+    if !status.has_all_kept {
+        // A node that cannot land the last cut lists only its lost pieces, and still takes the other requests.
+        return if status.landed == status.last && (status.is_writer || status.held.is_empty()) {
+            list(time)
+        } else {
+            Ok(CutStatus { kept: Vec::new(), ..status })
+        };
+    } else if args.action == DeletionsAction::Discard {
+        // The cut of a list would delete the files that are to return.
+        return Ok(status);
+    }
+    Ok(list(LOOK_TIME.min(time / 2)).unwrap_or_else(|(_, why)| {
+        tracing::warn!(shard = args.shard, why, "the list of deletions is that of the writer's last look");
+        status
+    }))
+}
+
+/// Returns the directory of a shard whose cuts this node may make.
+pub(super) fn with_section(shard: u32) -> Result<Directory, Refusal> {
+    let found = all().remove(&shard).filter(|directory| directory.has_section);
+    found.ok_or_else(|| {
+        (404, format!("the node has no section [register.{shard}] with `engine` or `markers`"))
+    })
+}
+
+/// Waits for the answer of a keeper.
+pub(super) fn answer_within(
+    mut reply: Reply<CutAnswer>,
+    time: Duration,
+) -> Result<Option<CutSummary>, Refusal> {
+    let began = Instant::now();
+    let waker = Waker::from(Arc::new(Parked(thread::current())));
+    loop {
+        if let Poll::Ready(answer) = poll_with(&mut reply, &waker) {
+            return answer;
+        }
+        if began.elapsed() >= time {
+            return Err((503, "no cut has reached a majority in time; `ringway status` says why".to_owned()));
+        }
+        thread::park_timeout(time.saturating_sub(began.elapsed()));
+    }
+}
+
+/// Returns the answer of a keeper, if it has come.
+pub(super) fn poll_now(reply: &mut Reply<CutAnswer>) -> Poll<Result<Option<CutSummary>, Refusal>> {
+    poll_with(reply, Waker::noop())
+}
+
+fn poll_with(reply: &mut Reply<CutAnswer>, waker: &Waker) -> Poll<Result<Option<CutSummary>, Refusal>> {
+    let polled = Pin::new(reply).poll(&mut Context::from_waker(waker));
+    polled.map(|answer| answer.map_err(unavailable)?.map_err(|why| (409, why)))
+}

@@ -1,0 +1,212 @@
+//! Stores the records of the `runs`, exchanges them with the other members, and reports their problems.
+//!
+//! The records are no part of a Raft group: they decide nothing but a problem, and a node without a majority or without
+//! space has to tell them too.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use super::all;
+use super::runs::{EngineFigures, Now, Run, RunState, Runs};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::problems::{Problem, ProblemKind};
+use crate::daemon::clock::since_epoch;
+use crate::handles::engine::Engine;
+use crate::handles::router::RouteError;
+use crate::shard::types::reply::Reply;
+use crate::store::blocking::new_file::replace_durably;
+
+/// File in the root with the records.
+const FILE: &str = "engines.json";
+/// Interval between two exchanges, and that while no engine is expected to run.
+const INTERVAL: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for a member's answer, and that while this node stops.
+const ANSWER_TIME: Nanos = Nanos::from_secs(2);
+const LAST_ANSWER_TIME: Nanos = Nanos::from_millis(300);
+
+static STATE: Mutex<State> = Mutex::new(State { runs: Runs::new(), is_changed: false, is_stopped: false });
+static CHANGED: Condvar = Condvar::new();
+
+struct State {
+    runs: Runs,
+    is_changed: bool,
+    is_stopped: bool,
+}
+
+/// Answer of a member to the last exchange.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    None,
+    /// The member is embedded.
+    WithoutRuns,
+    Runs,
+}
+
+type Sent = Reply<Vec<u8>, RouteError>;
+type Received = Result<Vec<u8>, RouteError>;
+
+/// Way to the other members: a function that sends records, and one that reads those of the answer.
+pub struct Exchange {
+    pub send: fn(&Engine, NodeId, &[Run], Nanos) -> Sent,
+    pub read: fn(Received) -> Option<Vec<Run>>,
+}
+
+/// Thread of the keeper. Dropping the value stops it, after it has stored and sent the last change.
+pub struct RunKeeper(Option<JoinHandle<()>>);
+
+/// Starts the keeper, after the keepers of the directories.
+pub fn start(engine: &Engine, exchange: Exchange) -> io::Result<RunKeeper> {
+    let path = engine.config().root.join(FILE);
+    let own = engine.config().node.0;
+    let sections =
+        Vec::from_iter(all().into_iter().filter(|(_, one)| one.has_section).map(|(shard, _)| shard));
+    let stored = load(&path);
+    let mut state = lock();
+    state.runs.open(own, &sections);
+    state.runs.merge(stored.clone(), now());
+    state.is_stopped = false;
+    let engine = engine.clone();
+    let work = move || keep(&engine, &exchange, &path, stored);
+    Ok(RunKeeper(Some(thread::Builder::new().name("ringway-runs".to_owned()).spawn(work)?)))
+}
+
+/// Changes the runs of this node.
+pub(super) fn change(change: impl FnOnce(&mut Runs, Now)) {
+    let mut state = lock();
+    change(&mut state.runs, now());
+    state.is_changed = true;
+    CHANGED.notify_all();
+}
+
+/// Takes the records of another member, and returns those of this node.
+pub fn merge(others: Vec<Run>) -> Vec<Run> {
+    let mut state = lock();
+    let before = state.runs.records();
+    state.runs.merge(others, now());
+    let after = state.runs.records();
+    if after != before {
+        state.is_changed = true;
+        CHANGED.notify_all();
+    }
+    after
+}
+
+/// Returns the engines of the shards that have had a run, or have a section on this node.
+pub fn figures() -> Vec<EngineFigures> {
+    lock().runs.figures()
+}
+
+fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>) {
+    let reporter = engine.problem_reporter();
+    let mut sent = Vec::new();
+    let mut answers = BTreeMap::new();
+    loop {
+        let (records, is_stopped) = {
+            let mut state = lock();
+            state.runs.review(now());
+            state.is_changed = false;
+            (state.runs.records(), state.is_stopped)
+        };
+        if records != stored {
+            match replace_durably(path, &serde_json::to_vec(&records).expect("records serialise"), 0o600) {
+                Ok(()) => stored.clone_from(&records),
+                // The other members have the records too, and a full disk has its own problem.
+                Err(error) => tracing::debug!(path = %path.display(), %error, "the runs are not stored yet"),
+            }
+        }
+        if is_stopped {
+            return drop((records != sent).then(|| tell(engine, exchange, &records, LAST_ANSWER_TIME)));
+        }
+        if !records.is_empty() {
+            answers = tell(engine, exchange, &records, ANSWER_TIME).unwrap_or(answers);
+        }
+        let heard = answers.iter().map(|(node, answer)| (*node, *answer != Answer::None)).collect();
+        let problems = lock().runs.problems(&heard, now());
+        reporter.set(without_unknown(engine, problems, &answers));
+        let directories = all();
+        let state = lock();
+        for (shard, is_failing) in state.runs.resting(now()) {
+            directories.get(&shard).inspect(|directory| directory.control.set_failing(is_failing));
+        }
+        let is_expected = records.iter().any(|run| run.state != RunState::Finished);
+        let interval = if is_expected { INTERVAL } else { IDLE_INTERVAL };
+        sent = records;
+        drop(CHANGED.wait_timeout_while(state, interval, |state| !state.is_changed && !state.is_stopped));
+    }
+}
+
+/// Exchanges records, of which there is at least one, with the other members.
+fn tell(
+    engine: &Engine,
+    exchange: &Exchange,
+    records: &[Run],
+    within: Nanos,
+) -> Option<BTreeMap<u64, Answer>> {
+    let send = |node| (node, (exchange.send)(engine, NodeId(node), records, within));
+    let replies = Vec::from_iter(engine.admin().heard().wait().ok()?.iter().map(|member| send(member.node)));
+    let take = |theirs: Option<Vec<Run>>| match theirs {
+        None => Answer::None,
+        Some(theirs) if theirs.is_empty() => Answer::WithoutRuns,
+        Some(theirs) => {
+            merge(theirs);
+            Answer::Runs
+        }
+    };
+    Some(replies.into_iter().map(|(node, reply)| (node, take((exchange.read)(reply.wait())))).collect())
+}
+
+/// Leaves out the missing engines of shards whose writer does not tell of its runs.
+fn without_unknown(
+    engine: &Engine,
+    mut problems: Vec<Problem>,
+    answers: &BTreeMap<u64, Answer>,
+) -> Vec<Problem> {
+    let is_missing = |problem: &Problem| problem.kind == ProblemKind::EngineMissing;
+    if problems.iter().any(is_missing)
+        && answers.values().any(|answer| *answer == Answer::WithoutRuns)
+        && let Ok(cluster) = engine.admin().cluster().wait()
+    {
+        let is_mute = |node| answers.get(&node) == Some(&Answer::WithoutRuns);
+        let leases = cluster
+            .shard_leases
+            .iter()
+            .filter(|one| one.lease == "writer" && one.holder.is_some_and(is_mute));
+        let unknown = Vec::from_iter(leases.map(|lease| lease.shard));
+        problems.retain(|problem| !is_missing(problem) || !unknown.contains(&problem.shard));
+    }
+    problems
+}
+
+/// Returns the stored records. Without them, the node learns them from the other members.
+fn load(path: &Path) -> Vec<Run> {
+    match fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        Ok(records) => return records,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => {
+            tracing::warn!("cannot read the last runs of the engines from {}: {error}", path.display())
+        }
+    }
+    Vec::new()
+}
+
+fn now() -> Now {
+    static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Now { steady: BEGAN.elapsed(), wall: since_epoch().as_secs() }
+}
+
+fn lock() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Drop for RunKeeper {
+    fn drop(&mut self) {
+        lock().is_stopped = true;
+        CHANGED.notify_all();
+        let _has_panicked = self.0.take().map(JoinHandle::join);
+    }
+}

@@ -1,0 +1,118 @@
+//! Planned stop of a node: the engines end, a majority gets the last cuts, and standbys get the leases.
+
+use std::task::Poll;
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use super::requests::poll_now;
+use super::runners::{has_engine, turn_away};
+use super::{Directory, all};
+use crate::base::ids::Nanos;
+use crate::flows::cuts::{CutControl, CutRequest};
+use crate::handles::engine::Engine;
+use crate::uring::block_on;
+
+/// Time for a runner to notice the end of its permit, and for a killed engine to go.
+const NOTICE_TIME: Duration = Duration::from_secs(2);
+/// Time without progress after which a node stops without its last cut, and the interval of the looks for progress.
+const STANDSTILL: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest work on the disk before the first byte is sent, or between two. The disk may hang.
+const DISK_TIME: Duration = Duration::from_secs(600);
+/// Time for a standby to get the lease. It gets the lease of a silent node in any case.
+const HAND_OVER_TIME: Nanos = Nanos::from_secs(5);
+/// Interval at which a stopping node looks at the engines and the cuts.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Stops the engines, and waits for a last cut of each directory that this node writes, for as long as bytes move.
+/// `goes_on` is told the time for which the wait may still last.
+///
+/// # Errors
+/// The shards whose last commits may be on this node only, with the reasons.
+pub fn finish(engine: &Engine, goes_on: fn(Duration)) -> Result<(), String> {
+    let runners = turn_away();
+    let own = engine.config().node;
+    let mut written = all();
+    written.values().for_each(|directory| directory.control.withdraw());
+    // A lease that has just lapsed may come back in time.
+    written.retain(|_, directory| {
+        let status = directory.control.status();
+        let has_commits = status.uncut_since.is_some() && status.last.is_none_or(|cut| cut.node == own);
+        directory.has_section && (status.is_writer || has_commits || has_engine(directory))
+    });
+    let engine_time = runners.stop_time() + NOTICE_TIME;
+    // No shard waits for another one's engine, because its lease would go to a standby meanwhile.
+    let failures = thread::scope(|scope| {
+        let start = |directory| scope.spawn(move || finish_one(engine, directory, engine_time));
+        let threads = Vec::from_iter(written.values().map(start));
+        while !threads.iter().all(ScopedJoinHandle::is_finished) {
+            goes_on(STANDSTILL);
+            let began = Instant::now();
+            while began.elapsed() < PROGRESS_INTERVAL && !threads.iter().all(ScopedJoinHandle::is_finished) {
+                thread::sleep(LOOK);
+            }
+        }
+        let ended = threads.into_iter().map(|thread| thread.join().expect("the wait does not panic"));
+        Vec::from_iter(
+            written
+                .keys()
+                .zip(ended)
+                .filter_map(|(shard, end)| Some(format!("shard {shard}: {}", end.err()?))),
+        )
+    });
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("the last commits may be on this node only: {}", failures.join("; ")))
+    }
+}
+
+fn finish_one(engine: &Engine, directory: &Directory, engine_time: Duration) -> Result<(), String> {
+    // A runner that was told to stop too keeps the lock until it has the cut.
+    if !has_ended(directory, engine_time) {
+        wait_for_cut(&directory.control)?;
+        if !has_ended(directory, NOTICE_TIME) {
+            return Err("the engine has not ended".to_owned());
+        }
+    }
+    wait_for_cut(&directory.control)?;
+    if let Err(error) = directory.control.give_way(engine, HAND_OVER_TIME).wait() {
+        tracing::info!("the next writer gets the lease when this node is silent: {error}");
+    }
+    Ok(())
+}
+
+fn has_ended(directory: &Directory, within: Duration) -> bool {
+    let began = Instant::now();
+    while has_engine(directory) && began.elapsed() < within {
+        thread::sleep(LOOK);
+    }
+    !has_engine(directory)
+}
+
+/// Waits until a majority has every commit.
+fn wait_for_cut(control: &CutControl) -> Result<(), String> {
+    let mut reply = control.ask(CutRequest::Wait);
+    let mut seen = block_on(control.progress());
+    let [mut looked_at, mut worked_at, mut sent_at] = [Instant::now(); 3];
+    loop {
+        thread::sleep(LOOK);
+        if let Poll::Ready(answer) = poll_now(&mut reply) {
+            return answer.map(drop).map_err(|(_, why)| why);
+        } else if looked_at.elapsed() < PROGRESS_INTERVAL {
+            continue;
+        }
+        let before = std::mem::replace(&mut seen, block_on(control.progress()));
+        looked_at = Instant::now();
+        if seen.has_sent_since(&before) {
+            (worked_at, sent_at) = (looked_at, looked_at);
+        } else if seen.is_on_disk_since(&before) {
+            worked_at = looked_at;
+        }
+        if worked_at.elapsed() >= STANDSTILL {
+            return Err(format!("the last cut has made no progress for {} s", STANDSTILL.as_secs()));
+        } else if sent_at.elapsed() >= DISK_TIME {
+            return Err(format!("the last cut has waited for the disk for {} s", DISK_TIME.as_secs()));
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! Answer to the question whether clients should come to this node, at `/-/ready`.
+//!
+//! - `judge` tells what is wrong with this node from what all nodes share.
+//! - `gate` keeps the latest answer, so that a probe never waits for a silent member.
+//! - `balancers` notes who asks, so that a stop can wait until they have turned away.
+//! - `hand_over` gives the leads and leases of a stopping node to others.
+
+mod balancers;
+mod gate;
+mod hand_over;
+mod judge;
+
+pub use gate::{begin_stop, is_in_a_balancer, is_stopping, open, probe};
+pub use hand_over::hand_over;
+pub use judge::takes_no_entries;

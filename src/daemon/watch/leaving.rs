@@ -1,0 +1,62 @@
+//! Lets the watchers register their files at once, before the node leaves or is drained.
+
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::deletions::Directory;
+
+/// Quiet time while the node is about to leave. A file that has just landed is still told from the engine's.
+pub(super) const QUIET: Duration = Duration::from_secs(1);
+/// Time after a request for which that holds.
+const LASTS: Duration = Duration::from_secs(10);
+/// Interval at which a request looks for the watchers' answers.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Requests to one watcher.
+#[derive(Default)]
+pub(super) struct Leaving(Mutex<State>);
+
+#[derive(Default, Clone)]
+struct State {
+    asked: Option<Instant>,
+    /// Beginning of the last check, and what it has left unregistered.
+    answer: Option<(Instant, Option<String>)>,
+}
+
+impl Leaving {
+    pub(super) fn is_asked(&self) -> bool {
+        self.with(|state| state.asked.is_some_and(|at| at.elapsed() < LASTS))
+    }
+
+    pub(super) fn answer(&self, began: Instant, unregistered: Option<String>) {
+        self.with(|state| state.answer = Some((began, unregistered)));
+    }
+
+    fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// Waits until no watched directory has a file that is not registered. Names one when the time is over.
+pub fn register_closed_files(within: Duration) -> Result<(), String> {
+    let began = Instant::now();
+    let directories = Directory::all();
+    directories.values().for_each(|directory| directory.leaving.with(|state| state.asked = Some(began)));
+    for (shard, directory) in directories {
+        loop {
+            let answer = directory.leaving.with(|state| state.answer.clone()).filter(|(at, _)| *at >= began);
+            match answer.map(|(_, unregistered)| unregistered) {
+                Some(None) => break,
+                _ if began.elapsed() < within => thread::sleep(LOOK),
+                Some(Some(what)) => {
+                    return Err(format!(
+                        "{what} of shard {shard} is not registered; stop its engine, or see `ringway status`"
+                    ));
+                }
+                None => return Err(format!("the node still registers the files of shard {shard}")),
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,180 @@
+//! Counts of requests and uploads, for the status, the metrics and the page.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::call::Service;
+use super::in_progress::oldest_moving;
+use super::rules::{Rules, Settings};
+use super::wire::error::Code;
+use super::wire::operation::Operation;
+use crate::shard::types::health::ShardHealth;
+use crate::shard::types::status_counters::HistogramStatus;
+use crate::state::cluster::AccessKeys;
+
+/// Upper bounds of the times until an answer begins, in microseconds.
+const BOUNDS: [u64; 9] = [500, 2_000, 8_000, 32_000, 125_000, 500_000, 2_000_000, 8_000_000, 32_000_000];
+/// Age from which a request is no short one, which the last seconds of a stop would finish.
+const LONG_REQUEST: Duration = Duration::from_secs(2);
+
+static STATE: Mutex<State> = Mutex::new(State { service: Weak::new(), counts: BTreeMap::new() });
+
+/// Endpoint of a node.
+#[derive(Serialize, Deserialize, Clone)]
+pub struct S3Status {
+    pub url: String,
+    /// Open uploads of this node's shards.
+    pub uploads: u64,
+    /// Number of `S3Work::uploads` that a client has used in the last seconds.
+    pub uploads_moving: u64,
+    pub(crate) operations: Vec<OperationStatus>,
+}
+
+/// Work of the endpoint that a stop of the node would end.
+#[derive(Serialize, Deserialize, Default)]
+pub struct S3Work {
+    /// Age of the oldest request that moves.
+    pub oldest_request_millis: Option<u64>,
+    /// Only 0.1.19 has such uploads.
+    pub uploads: Vec<UploadStatus>,
+}
+
+/// Open upload that one node keeps alone.
+#[derive(Serialize, Deserialize, Clone)]
+pub struct UploadStatus {
+    bucket: String,
+    key: String,
+    id: String,
+    pub is_moving: bool,
+}
+
+/// Requests of one operation that clients have sent to this node.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct OperationStatus {
+    pub(crate) operation: String,
+    pub requests: u64,
+    /// Requests that have failed because of the cluster.
+    pub failed: u64,
+    pub(crate) errors: Vec<ErrorCount>,
+    pub times: HistogramStatus,
+}
+
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct ErrorCount {
+    pub code: String,
+    pub count: u64,
+}
+
+struct State {
+    service: Weak<Service>,
+    counts: BTreeMap<Option<Operation>, Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    errors: BTreeMap<Code, u64>,
+    times: [u64; BOUNDS.len() + 1],
+    micros: u64,
+}
+
+pub(super) fn follow(service: &Arc<Service>) {
+    let mut state = lock();
+    state.service = Arc::downgrade(service);
+    // A rate needs a sample from before the first request.
+    for operation in [Operation::GetObject, Operation::PutObject] {
+        state.counts.entry(Some(operation)).or_default();
+    }
+}
+
+/// Counts a request. It has no operation if it was refused before that was known.
+pub(super) fn note(operation: Option<Operation>, error: Option<Code>, time: Duration) {
+    let mut state = lock();
+    let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    let counts = state.counts.entry(operation).or_default();
+    counts.times[BOUNDS.partition_point(|bound| *bound < micros)] += 1;
+    counts.micros = counts.micros.saturating_add(micros);
+    error.into_iter().for_each(|code| *counts.errors.entry(code).or_default() += 1);
+}
+
+/// Returns the status of the endpoint, if the node has one.
+pub fn status(shards: &[ShardHealth]) -> Option<S3Status> {
+    let state = lock();
+    let service = state.service.upgrade()?;
+    let operations = state.counts.iter().map(|(one, counts)| counts.status(*one));
+    Some(S3Status {
+        url: service.rules().settings.url.clone(),
+        uploads: shards.iter().map(|shard| shard.uploads).sum(),
+        uploads_moving: 0,
+        operations: operations.collect(),
+    })
+}
+
+/// Returns the settings of the endpoint, if the node has one.
+pub fn settings() -> Option<Settings> {
+    Some(rules()?.settings.clone())
+}
+
+/// Returns the rules of the endpoint, if the node has one.
+pub fn rules() -> Option<Arc<Rules>> {
+    Some(lock().service.upgrade()?.rules())
+}
+
+/// Returns the keys of the cluster that the endpoint uses, if it knows them.
+pub(crate) fn cluster_keys() -> Option<AccessKeys> {
+    lock().service.upgrade()?.keyring.known()
+}
+
+/// Lets the endpoint use confirmed keys of the cluster from now on, if the node has one. Blocks until no removed key
+/// has a commit under way, and returns false if the time runs out first.
+pub(crate) fn take_cluster_keys(keys: AccessKeys, within: Duration) -> bool {
+    let Some(service) = lock().service.upgrade() else { return true };
+    service.keyring.in_force.take(keys);
+    service.keyring.in_force.settle(within)
+}
+
+/// Returns the work of the endpoint. A node without one has none.
+pub fn work() -> S3Work {
+    let oldest_request_millis = oldest_moving().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+    S3Work { oldest_request_millis, uploads: Vec::new() }
+}
+
+impl S3Work {
+    /// Returns whether a request moves that is long, or older than the wait for it. Clients without a balancer never
+    /// cease to send short ones.
+    pub fn has_long_request(&self, waited: Duration) -> bool {
+        self.oldest_request_millis.is_some_and(|age| Duration::from_millis(age) >= waited.min(LONG_REQUEST))
+    }
+}
+
+impl fmt::Display for UploadStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the upload of {:?} to the bucket {} ({})", self.key, self.bucket, self.id)
+    }
+}
+
+impl Counts {
+    fn status(&self, operation: Option<Operation>) -> OperationStatus {
+        let is_ours = |code: Code| code.status().is_server_error() && code != Code::NotImplemented;
+        let errors =
+            self.errors.iter().map(|(code, count)| ErrorCount { code: format!("{code:?}"), count: *count });
+        OperationStatus {
+            operation: operation.map_or("Refused".to_owned(), |one| one.to_string()),
+            requests: self.times.iter().sum(),
+            failed: self.errors.iter().filter(|(code, _)| is_ours(**code)).map(|(_, count)| count).sum(),
+            errors: errors.collect(),
+            times: HistogramStatus {
+                bounds_micros: BOUNDS.into(),
+                counts: self.times.into(),
+                sum_micros: self.micros,
+            },
+        }
+    }
+}
+
+fn lock() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,14 @@
+//! Questions of the endpoint to the process that runs it.
+
+use std::net::IpAddr;
+
+use crate::handles::engine::Engine;
+
+/// Functions that tell whether clients should come to this node.
+#[derive(Clone, Copy)]
+pub struct Readiness {
+    /// Returns whether the process has begun to stop.
+    pub is_stopping: fn() -> bool,
+    /// Answers a probe from an address, or gives the reason why clients should stay away. It may block.
+    pub probe: fn(&Engine, Option<IpAddr>) -> Result<(), String>,
+}
