@@ -63,6 +63,7 @@
 pub struct EmbeddingPage;
 
 // The names of an embedder. tests/tidy/public_api limits their number.
+pub use base::error::{Error, ErrorKind};
 pub use base::ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 pub use embed::builder::Builder;
 pub use embed::log::{Log, LogReader};

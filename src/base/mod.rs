@@ -3,6 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `ids` | typed ids, log positions, times and digests |
+//! | `error` | the error to which all others convert |
 //! | `limits` | the bounds that modules share, and their relations |
 //! | `config` | the configuration of a node |
 //! | `stats`, `problems`, `log_target` | counters, the list of problems, and the targets of log events |
@@ -16,6 +17,7 @@ pub mod broken;
 pub(crate) mod buckets;
 pub mod config;
 pub mod digest;
+pub(crate) mod error;
 pub(crate) mod heap;
 pub mod ids;
 pub mod limits;
