@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -41,7 +41,7 @@ pub(crate) struct LogReport {
 
 impl LogReport {
     pub fn now() -> Self {
-        Self { events: RECENT.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect() }
+        Self { events: RECENT.lock().iter().cloned().collect() }
     }
 }
 
@@ -61,7 +61,7 @@ impl<S: Subscriber> Layer<S> for Keeper {
         let now = since_epoch().as_millis();
         let unix_millis = u64::try_from(now).unwrap_or(u64::MAX);
         let event = LogEvent { unix_millis, level, text: text.whole() };
-        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = RECENT.lock();
         if recent.len() == EVENTS_MAX {
             recent.pop_front();
         }

@@ -1,10 +1,12 @@
 //! Calls a function of the engine for every event of the cluster. A call that fails is repeated.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, thread};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::log_target;
 use crate::handles::engine::Engine;
@@ -90,7 +92,7 @@ impl Drop for HookRunner {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, HookStats> {
-        self.stats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stats.lock()
     }
 
     fn is_over(&self) -> bool {

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::log_target;
@@ -135,7 +137,7 @@ impl SyncManager {
             if left.is_zero() {
                 return false;
             }
-            state = self.0.wait(state, left);
+            self.0.changed.wait_for(&mut state, left);
         }
     }
 
@@ -167,11 +169,7 @@ impl OwnData for SyncedData {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn wait<'a>(&self, state: MutexGuard<'a, State>, limit: Duration) -> MutexGuard<'a, State> {
-        self.changed.wait_timeout(state, limit).unwrap_or_else(PoisonError::into_inner).0
+        self.state.lock()
     }
 
     /// Returns the nodes that have changes which this node lacks, with their versions.
@@ -245,13 +243,13 @@ impl Shared {
 /// Synchronises until nobody holds the manager or its node any more.
 fn work(shared: &Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
-        let state = shared.lock();
+        let mut state = shared.lock();
         match shared.next(&state) {
             Some((shard, from)) => {
                 drop(state);
                 shared.note(shard, from, shared.synchronise(shard, from));
             }
-            None => drop(shared.wait(state, LOOK)),
+            None => _ = shared.changed.wait_for(&mut state, LOOK),
         }
     }
 }

@@ -1,8 +1,11 @@
 //! Handle of a node, with its calls about status and members. The handle is cheap to clone, and usable from any thread
 //! and any runtime.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::any::{Any, TypeId};
+use std::collections::HashMap;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use super::admin::EngineAdmin;
@@ -58,6 +61,8 @@ struct Shared {
     problems: Problems,
     presences: Presences,
     owners: FileOwners,
+    /// State that the layers above keep for this node, by its type.
+    locals: Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     hosts: Mutex<Option<(Hosts, Running)>>,
 }
 
@@ -85,6 +90,7 @@ impl Engine {
             problems: parts.problems,
             presences: parts.presences,
             owners: parts.owners,
+            locals: Mutex::default(),
             hosts: Mutex::new(Some((hosts, running))),
         }))
     }
@@ -188,12 +194,12 @@ impl Engine {
 
     /// Replaces the secrets that joining nodes get.
     pub(super) fn set_secrets(&self, secrets: &SecretSet) {
-        *self.0.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets_of(secrets);
+        *self.0.secrets.lock() = secrets_of(secrets);
     }
 
     /// Returns the texts of the cluster's secrets, the current one first.
     pub(crate) fn secrets(&self) -> Vec<Zeroizing<String>> {
-        self.0.secrets.lock().unwrap_or_else(PoisonError::into_inner).iter().map(Secret::text).collect()
+        self.0.secrets.lock().iter().map(Secret::text).collect()
     }
 
     pub(crate) fn first_core(&self) -> &MailSender<Request> {
@@ -258,10 +264,17 @@ impl Engine {
         self.0.shut_down();
     }
 
+    /// Returns this node's value of a type. A value that holds an `Engine` would keep the node running for ever.
+    pub(crate) fn local<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let mut locals = self.0.locals.lock();
+        let value = locals.entry(TypeId::of::<T>()).or_insert_with(|| Arc::new(T::default()));
+        Arc::clone(value).downcast().expect("the key is the value's type")
+    }
+
     /// Ends the threads of the cores without asking the node to stop.
     #[cfg(feature = "testing")]
     pub(crate) fn end_cores(self) {
-        drop(self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.0.hosts.lock().take());
     }
 }
 
@@ -413,8 +426,7 @@ impl EngineAdmin<'_> {
 
 impl Shared {
     fn shut_down(&self) {
-        let (hosts, _until_stopped) =
-            self.hosts.lock().unwrap_or_else(PoisonError::into_inner).take().unzip();
+        let (hosts, _until_stopped) = self.hosts.lock().take().unzip();
         let threads = match hosts {
             Some(Hosts::Threads(threads)) if !threads.is_empty() => threads,
             Some(Hosts::Guests(leave)) => return drop(leave),

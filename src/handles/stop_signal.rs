@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
+
+use parking_lot::Mutex;
 
 /// Asks all guests of a node to stop when it is dropped.
 #[derive(Debug)]
@@ -21,8 +23,8 @@ struct Raised {
 }
 
 impl StopSignal {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Raised> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Raised> {
+        self.0.lock()
     }
 
     fn raise(&self) {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::base::config::NodeConfig;
 use crate::node::root::identity::Identity;
@@ -63,7 +65,7 @@ impl StatusAggregator {
 
     /// Adds the report of one core.
     pub(crate) fn take(&self, report: CoreReport) {
-        let mut gathered = self.gathered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gathered = self.gathered.lock();
         gathered.reports.push(report);
         if gathered.reports.len() < gathered.expected {
             return;

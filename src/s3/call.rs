@@ -1,9 +1,10 @@
 //! Request whose signature and rights are checked, and the state that all requests share.
 
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use hyper::body::{Body as _, Bytes};
+use parking_lot::RwLock;
 use ring::digest::{SHA256, digest};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -90,11 +91,11 @@ impl Service {
     pub(super) fn set_rules(&self, rules: Rules) {
         self.peers.set_tls(rules.tls.as_ref());
         self.keyring.in_force.take_file(rules.keys.clone());
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+        *self.rules.write() = Arc::new(rules);
     }
 
     pub(super) fn rules(&self) -> Arc<Rules> {
-        Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.rules.read())
     }
 
     /// Returns the shards for buckets. There are none until the first bucket `fixes` them.

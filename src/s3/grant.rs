@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Frame, SizeHint};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::answer::Body;
 use super::rules::{Key, Keys};
@@ -76,12 +77,11 @@ impl KeysInForce {
     /// Blocks until no removed key has a commit under way. Returns false if the time runs out first.
     pub(super) fn settle(&self, within: Duration) -> bool {
         let is_open = |state: &mut State| state.commits.values().any(|key| !state.has(key));
-        let waited = self.settled.wait_timeout_while(self.lock(), within, is_open);
-        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+        !self.settled.wait_while_for(&mut self.lock(), is_open, within).timed_out()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

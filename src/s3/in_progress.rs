@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Frame, SizeHint};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::answer::{Answer, Body};
 
@@ -92,5 +92,5 @@ pub(super) fn oldest_moving() -> Option<Duration> {
 }
 
 fn lock() -> MutexGuard<'static, Table> {
-    TABLE.lock().unwrap_or_else(PoisonError::into_inner)
+    TABLE.lock()
 }

@@ -1,7 +1,8 @@
 //! Things that the log names once, so that an operator learns what clients ask for in vain.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::record::REQUEST_LOG;
 use super::wire::operation::Operation;
@@ -25,7 +26,7 @@ impl Novelties {
 
     /// Notes a text. Returns whether the log should get it.
     pub(super) fn is_new(&self, text: &str) -> bool {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let is_new = seen.len() < TEXTS_MAX && seen.insert(format!("{text:.CHARS_MAX$}"));
         if is_new && seen.len() == TEXTS_MAX {
             tracing::info!(target: REQUEST_LOG, "S3 names only the first {TEXTS_MAX} {}", self.kind);

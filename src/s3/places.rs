@@ -1,8 +1,9 @@
 //! Places of the connections. An idle connection stays for long, so it has to yield its place when none is free.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -77,7 +78,7 @@ impl Places {
             wanted: Notify::new(),
             _permit: permit.or_else(|| Arc::clone(&self.turned_away).try_acquire_owned().ok())?,
         });
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         if all.len() >= 2 * self.count {
             all.retain(|one| one.strong_count() > 0);
         }
@@ -93,7 +94,7 @@ impl Places {
     /// Asks the oldest connection without a key, or else the one that is idle longest. Returns whether there is one.
     fn ask_one_to_yield(&self) -> bool {
         let now = Instant::now();
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         let ranked =
             all.iter().enumerate().filter_map(|(index, one)| Some((one.upgrade()?.rank(now)?, index)));
         let Some((_, index)) = ranked.min() else { return false };
@@ -105,7 +106,7 @@ impl Places {
 impl Place {
     /// Notes a request.
     pub(super) fn begin(self: &Arc<Self>, is_signed: bool) -> Option<Busy> {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         if is_signed {
             *phase = Phase::Busy;
         } else if *phase == Phase::New {
@@ -117,19 +118,19 @@ impl Place {
     /// Ends when another connection needs the place, or when the first head is overdue.
     pub(super) async fn until_lost(&self) {
         let left = FIRST_HEAD_TIME.saturating_sub(self.accepted.elapsed());
-        if timeout(left, self.wanted.notified()).await.is_err() && *lock(&self.phase) != Phase::New {
+        if timeout(left, self.wanted.notified()).await.is_err() && *self.phase.lock() != Phase::New {
             self.wanted.notified().await;
         }
     }
 
     /// Returns whether the connection has had a signed request, whose answer may still be on its way.
     pub(super) fn has_worked(&self) -> bool {
-        matches!(*lock(&self.phase), Phase::Busy | Phase::Idle(_))
+        matches!(*self.phase.lock(), Phase::Busy | Phase::Idle(_))
     }
 
     /// Returns the turn in which the connection yields, or `None` if it keeps its place.
     fn rank(&self, now: Instant) -> Option<(bool, Instant)> {
-        let (has_worked, since) = match *lock(&self.phase) {
+        let (has_worked, since) = match *self.phase.lock() {
             Phase::New | Phase::Keyless => (false, self.accepted),
             Phase::Idle(since) => (true, since),
             Phase::Busy => return None,
@@ -140,10 +141,6 @@ impl Place {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        *lock(&self.0.phase) = Phase::Idle(Instant::now());
+        *self.0.phase.lock() = Phase::Idle(Instant::now());
     }
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

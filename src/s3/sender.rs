@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -51,7 +52,7 @@ impl Connection {
     }
 
     pub(super) fn socket(&self) -> MutexGuard<'_, TcpStream> {
-        lock(&self.socket)
+        self.socket.lock()
     }
 }
 
@@ -60,7 +61,7 @@ impl Sender {
         let Some(socket) = self.socket.upgrade().filter(|_| self.open.has_changed().is_ok()) else {
             return true;
         };
-        let socket = lock(&socket);
+        let socket = socket.lock();
         // An event is reported even if a signal is pending.
         poll(&mut [PollFd::new(&*socket, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
     }
@@ -81,19 +82,19 @@ impl Sender {
 impl Audiences {
     /// Adds a sender to those that wait for some work, for as long as its request has it.
     pub(super) fn join(&self, work: String, sender: &Arc<Sender>) -> Arc<Audience> {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         all.retain(|_, audience| audience.strong_count() > 0);
         let audience = all.get(&work).and_then(Weak::upgrade).unwrap_or_default();
         all.insert(work, Arc::downgrade(&audience));
-        lock(&audience.senders).retain(|sender| sender.strong_count() > 0);
-        lock(&audience.senders).push(Arc::downgrade(sender));
+        audience.senders.lock().retain(|sender| sender.strong_count() > 0);
+        audience.senders.lock().push(Arc::downgrade(sender));
         audience
     }
 }
 
 impl Audience {
     pub(super) fn has_left(&self) -> bool {
-        lock(&self.senders).iter().filter_map(Weak::upgrade).all(|sender| sender.has_left())
+        self.senders.lock().iter().filter_map(Weak::upgrade).all(|sender| sender.has_left())
     }
 }
 
@@ -137,8 +138,4 @@ impl AsyncWrite for Connection {
 /// Returns the error of a request that has changed nothing, because its sender has left.
 pub(super) fn left() -> Error {
     Code::RequestTimeout.because("the client has closed its connection before the commit")
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -64,7 +65,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 /// Logs a failed handshake. A connection that just ends is none, because load balancers check a port in that way.
 pub(super) fn log_failure(peer: SocketAddr, error: &io::Error) {
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else { return };
-    let mut failures = FAILURES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failures = FAILURES.lock();
     let before = failures.take_if(|(began, _)| began.elapsed() >= PERIOD);
     let unlogged = before.and_then(|(_, count)| count.checked_sub(LINES_MAX));
     let (_, count) = failures.get_or_insert_with(|| (Instant::now(), 0));

@@ -6,10 +6,11 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
+use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 
 use super::core::{Core, WeakCore};
@@ -70,7 +71,7 @@ impl Wake for TaskWaker {
             core.tasks().make_ready(self.key);
             return;
         }
-        let mut woken = self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut woken = self.remote.woken.lock();
         woken.push(self.key);
         self.remote.has_woken.store(true, Ordering::Release);
         drop(woken);
@@ -165,7 +166,7 @@ impl Tasks {
         if !self.remote.has_woken.load(Ordering::Acquire) {
             return;
         }
-        let mut woken = self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut woken = self.remote.woken.lock();
         self.remote.has_woken.store(false, Ordering::Release);
         for key in woken.drain(..) {
             self.make_ready(key);
@@ -246,7 +247,7 @@ impl Tasks {
     /// made an urgent task ready after the last poll of urgent tasks.
     pub(crate) fn may_park(&self) -> bool {
         self.remote.parked.store(true, Ordering::SeqCst);
-        let is_quiet = self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let is_quiet = self.remote.woken.lock().is_empty();
         is_quiet && self.urgent.borrow().is_empty() && self.bulk.borrow().is_empty()
     }
 

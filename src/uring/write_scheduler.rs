@@ -16,16 +16,17 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use crate::base::ids::Nanos;
-use crate::base::limits::{BULK_ALONE_AFTER, BULK_PATIENCE};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::core::Core;
 use super::depth_beside_log::ContendedDepth;
 use super::depth_without_log::IdleDepth;
 use super::timer::sleep_until;
+use crate::base::ids::Nanos;
+use crate::base::limits::{BULK_ALONE_AFTER, BULK_PATIENCE};
 
 /// Write scheduler of one device. Clones refer to the same one, on any core.
 #[derive(Clone)]
@@ -209,7 +210,7 @@ impl WriteScheduler {
     }
 
     fn lock(&self) -> MutexGuard<'_, Admission> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Admits an urgent write. The call never waits.

@@ -1,9 +1,10 @@
 //! Changes of a shard's manifest.
 
 use std::ffi::c_char;
-use std::sync::Mutex;
 
-use super::pointers::{borrowed, freed, handle, locked, required, store, text};
+use parking_lot::Mutex;
+
+use super::pointers::{borrowed, freed, handle, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, call};
 use crate::base::ids::Nanos;
 use crate::{Change, ChangeError, ChangeOptions, Durability};
@@ -63,7 +64,7 @@ pub unsafe extern "C" fn ringway_batch_delete(
 
 fn add(batch: *mut RingwayBatch, change: impl FnOnce() -> Result<Change, Fault>) -> RingwayResult {
     call(|| {
-        locked(&borrowed("batch", batch)?.0).push(change()?);
+        borrowed("batch", batch)?.0.lock().push(change()?);
         Ok(())
     })
 }
@@ -94,7 +95,7 @@ pub unsafe extern "C" fn ringway_apply(
     index: *mut u64,
 ) -> RingwayResult {
     call(|| {
-        let changes = locked(&borrowed("batch", batch)?.0).clone();
+        let changes = borrowed("batch", batch)?.0.lock().clone();
         commit(borrowed("engine", engine)?, shard, changes, durability, timeout_millis, index)
     })
 }

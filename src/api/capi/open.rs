@@ -2,14 +2,15 @@
 
 use std::ffi::{CString, c_char};
 use std::net::SocketAddr;
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, Once};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use super::pointers::{borrowed, freed, handle, locked, required, store, text};
+use super::pointers::{borrowed, freed, handle, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
 use crate::api::admin::ShardError;
 use crate::api::admin::access::Access;
@@ -93,7 +94,7 @@ pub(super) fn change(
     config: *mut RingwayConfig,
     change: impl FnOnce(Builder) -> Builder,
 ) -> Result<(), Fault> {
-    let mut place = locked(&borrowed("config", config)?.builder);
+    let mut place = borrowed("config", config)?.builder.lock();
     let builder = place.take().ok_or_else(|| Fault::invalid("the configuration was used before"))?;
     *place = Some(change(builder));
     Ok(())
@@ -185,7 +186,7 @@ pub unsafe extern "C" fn ringway_open(
     call(|| {
         required("engine", engine)?;
         let config = borrowed("config", config)?;
-        let builder = locked(&config.builder).take();
+        let builder = config.builder.lock().take();
         let builder = builder.ok_or_else(|| Fault::invalid("the configuration was used before"))?;
         let access = Mutex::new(Access::new(&config.secret, None).map_err(Fault::invalid)?);
         let node = builder.open().map_err(|error| {

@@ -1,7 +1,6 @@
 //! Conversion of the pointers that callers pass. All unsafe operations of the interface are here.
 
 use std::ffi::{CStr, c_char, c_void};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Fault;
 
@@ -39,11 +38,6 @@ pub(super) fn store_bytes(buffer: *mut c_void, offset: usize, bytes: &[u8]) {
 pub(super) fn borrowed<'a, T: Sync>(name: &str, handle: *const T) -> Result<&'a T, Fault> {
     // SAFETY: by the rules of the interface, it is null or a handle that nobody has freed.
     unsafe { handle.as_ref() }.ok_or_else(|| Fault::invalid(format!("{name} is null")))
-}
-
-/// Locks the part of a handle that calls change. A handle stays usable after a call that has panicked.
-pub(super) fn locked<T>(part: &Mutex<T>) -> MutexGuard<'_, T> {
-    part.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Makes a handle of a value.

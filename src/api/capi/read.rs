@@ -2,11 +2,11 @@
 
 use std::ffi::{CString, c_char, c_int};
 use std::os::fd::IntoRawFd;
-use std::ptr;
-use std::sync::Mutex;
-use std::vec;
+use std::{ptr, vec};
 
-use super::pointers::{borrowed, freed, handle, locked, required, store, text};
+use parking_lot::Mutex;
+
+use super::pointers::{borrowed, freed, handle, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::api::internal::FindCursor;
 use crate::base::ids::{LogIndex, Nanos};
@@ -148,7 +148,7 @@ pub unsafe extern "C" fn ringway_view_next(
 ) -> RingwayResult {
     call(|| {
         let view = borrowed("view", view)?;
-        store(segment, locked(&view.listing).advance(&view.view)?.segment);
+        store(segment, view.listing.lock().advance(&view.view)?.segment);
         Ok(())
     })
 }
@@ -163,7 +163,7 @@ pub unsafe extern "C" fn ringway_view_next_info(
     call(|| {
         required("info", info)?;
         let view = borrowed("view", view)?;
-        store(info, ptr::from_ref(locked(&view.listing).advance(&view.view)?));
+        store(info, ptr::from_ref(view.listing.lock().advance(&view.view)?));
         Ok(())
     })
 }

@@ -4,7 +4,7 @@ use std::ffi::c_char;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::open::change;
-use super::pointers::{borrowed, locked, text};
+use super::pointers::{borrowed, text};
 use super::{Fault, RingwayConfig, RingwayEngine, RingwayResult, call};
 use crate::api::admin::access::{CertificateRole, Certificates};
 use crate::base::config::TlsMode;
@@ -62,7 +62,7 @@ pub unsafe extern "C" fn ringway_set_tls(
         let certificates = certificates(authority, certificate, key)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         certificates.check(CertificateRole::Node(engine.node.config().node), now).map_err(Fault::invalid)?;
-        let access = locked(&engine.access);
+        let access = engine.access.lock();
         Ok(block_on(engine.node.admin().set_access(access.clone().with_tls(mode, certificates)))?)
     })
 }

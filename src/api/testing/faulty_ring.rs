@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::full_disk::FullDisk;
 use crate::base::ids::{Nanos, UnixNanos};
@@ -44,7 +46,7 @@ enum Fate {
 impl Faults {
     /// Returns a ring that obeys these faults.
     pub(super) fn wrap(self: &Arc<Self>, real: Box<dyn Ring>) -> Box<dyn Ring> {
-        self.cores.lock().unwrap_or_else(PoisonError::into_inner).push(real.unparker());
+        self.cores.lock().push(real.unparker());
         let (held, completed, receives, down) = Default::default();
         let faults = Arc::clone(self);
         Box::new(FaultyRing { real, faults, held, completed, receives, down, is_ending: false })
@@ -57,13 +59,13 @@ impl Faults {
 
     /// Forgets the cores of a node that has ended, and their crash.
     pub(super) fn forget_cores(&self) {
-        self.cores.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.cores.lock().clear();
         self.has_crashed.store(false, Ordering::SeqCst);
     }
 
     pub(super) fn set_cut_off(&self, is_cut_off: bool) {
         self.is_cut_off.store(is_cut_off, Ordering::SeqCst);
-        self.cores.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(|core| core.unpark());
+        self.cores.lock().iter().for_each(|core| core.unpark());
     }
 
     pub(super) fn is_cut_off(&self) -> bool {

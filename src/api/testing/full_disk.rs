@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::uring::{Errno, Op, Outcome, Space};
 
@@ -47,7 +48,7 @@ impl FullDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<(PathBuf, u64)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,13 +1,14 @@
 //! List of a node's problems, which all of its threads share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use crate::base::ids::Nanos;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::kind::ProblemKind;
 use super::problem::Problem;
 use super::remedy::filled;
+use crate::base::ids::Nanos;
 
 /// Most paths and nodes that one reporter names for one kind. One more problem counts the rest.
 pub(super) const NAMED_MAX: usize = 100;
@@ -107,7 +108,7 @@ impl Problems {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Access to the admin endpoint: its tokens, its TLS settings, and the way to read the configuration again. The rules
 //! change while the node runs.
 
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::RwLock;
 use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +69,7 @@ impl AdminAccess {
 
     /// Replaces the rules.
     pub fn set(&self, rules: AdminRules) {
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
+        *self.rules.write() = rules;
     }
 
     /// Sets the function that reads the configuration again. Only the first one counts.
@@ -77,7 +78,7 @@ impl AdminAccess {
     }
 
     pub(super) fn rules(&self) -> AdminRules {
-        self.rules.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.rules.read().clone()
     }
 
     /// Reads the configuration again.

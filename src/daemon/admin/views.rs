@@ -1,10 +1,11 @@
 //! Views that clients hold over several requests, such as `ringway backup`. A view ends a minute after its last use.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::ShardId;
@@ -91,7 +92,7 @@ pub(super) struct Views {
 impl Views {
     /// Returns a view that a client holds, and prolongs its life.
     pub(super) fn get(&self, name: &str) -> Result<View, Refusal> {
-        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.held.lock();
         let held =
             all.get_mut(name).ok_or_else(|| (404, "the view has ended; open another one".to_owned()))?;
         held.until = Instant::now() + LIFE;
@@ -100,18 +101,18 @@ impl Views {
 
     /// Notes the node that has answered for a shard.
     pub(super) fn note_answer(&self, shard: ShardId, node: u64) {
-        self.answered_by.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, node);
+        self.answered_by.lock().insert(shard, node);
     }
 
     /// Puts the node first that has last answered for a shard. A silent node would delay each request by seconds.
     pub(super) fn prefer_answering(&self, shard: ShardId, nodes: &mut [u64]) {
-        let last = self.answered_by.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).copied();
+        let last = self.answered_by.lock().get(&shard).copied();
         nodes.sort_by_key(|node| Some(*node) != last);
     }
 
     fn hold(&self, view: View, shards: u32) -> Result<String, Refusal> {
         let name = new_cluster_id().to_string();
-        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.held.lock();
         let most = VIEWS_MAX + 2 * shards as usize;
         if all.len() >= most {
             return Err((503, format!("clients hold {most} views already")));
@@ -130,7 +131,7 @@ impl Views {
 
     /// Ends the unused views. Returns whether there are others.
     fn end_unused(&self) -> bool {
-        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.held.lock();
         let now = Instant::now();
         all.retain(|_, held| held.until > now);
         !all.is_empty()
@@ -155,7 +156,7 @@ impl Views {
             }
         };
         if args.last {
-            self.held.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+            self.held.lock().remove(&name);
         }
         let after = args.after.map(FindCursor::after_path);
         let found = view.find(SegmentFilter::All, after).wait().map_err(unavailable)?;

@@ -1,9 +1,11 @@
 //! Restores that run on this node. Each has a thread, and works only while its command asks for the progress.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::Builder;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::members::{self, Question, ask, writer_of};
 use super::messages::{FedPiece, Order, Phase, RestoreProgress, RestoreStep, Stop, WantedPiece};
@@ -86,15 +88,12 @@ pub(super) fn step_here(engine: &Engine, step: &RestoreStep) -> Result<RestorePr
             && !shared.progress.has_ended()
             && shared.progress.wanted.is_empty()
     };
-    let (shared, _) = job
-        .changed
-        .wait_timeout_while(shared, NEWS_TIME, has_no_news)
-        .unwrap_or_else(PoisonError::into_inner);
+    job.changed.wait_while_for(&mut shared, has_no_news, NEWS_TIME);
     Ok(shared.progress.clone())
 }
 
 fn find_or_begin(engine: &Engine, step: &RestoreStep) -> Result<Arc<Job>, Refusal> {
-    let mut jobs = JOBS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut jobs = JOBS.lock();
     jobs.retain(|_, job| !job.is_over());
     if let Some(job) = jobs.get(&step.job) {
         return Ok(Arc::clone(job));
@@ -183,8 +182,7 @@ impl Job {
             } else if let Some(found) = look(&mut shared) {
                 return Ok(found);
             }
-            shared =
-                self.changed.wait_timeout(shared, PAUSES_AFTER).unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_for(&mut shared, PAUSES_AFTER);
         }
     }
 
@@ -193,7 +191,7 @@ impl Job {
         let mut shared = self.lock();
         shared.cancelled = Some("another restore into the bucket has begun");
         self.changed.notify_all();
-        drop(self.changed.wait_while(shared, |shared| !shared.progress.has_ended()));
+        self.changed.wait_while(&mut shared, |shared| !shared.progress.has_ended());
     }
 
     fn end(&self, result: Result<(), Stop>) {
@@ -214,6 +212,6 @@ impl Job {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }

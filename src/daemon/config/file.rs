@@ -26,7 +26,7 @@ pub struct NodeFile {
     pub root: PathBuf,
     /// Whether the node refuses to create the root, so that a missing mount is noticed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) root_must_exist: bool,
+    pub root_must_exist: bool,
     /// Address that peers connect to.
     pub listen: String,
     /// Address of the admin endpoint. Without it, there is no endpoint.
@@ -34,7 +34,7 @@ pub struct NodeFile {
     /// Whether the admin endpoint may listen on other addresses than loopback. Its token is not encrypted in transit,
     /// so others on the network can read and reuse it.
     #[serde(default)]
-    pub(crate) admin_beyond_loopback: bool,
+    pub admin_beyond_loopback: bool,
     /// Host names that requests to the admin endpoint may use, besides its address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub admin_names: Vec<String>,
@@ -72,7 +72,7 @@ pub struct NodeFile {
     pub segments: BTreeMap<String, PathBuf>,
     /// Owners by shard number of the files that arrive at this node: `USER`, `USER:GROUP` or `:GROUP`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) owner: BTreeMap<String, String>,
+    pub owner: BTreeMap<String, String>,
     /// Rules by shard number for the files that this node registers automatically.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub register: BTreeMap<String, Registering>,
@@ -117,8 +117,8 @@ pub struct Registering {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub appended: Vec<String>,
     #[serde(default, with = "units::fine_seconds")]
-    pub(crate) quiet_seconds: Option<Duration>,
-    pub(crate) hold_deletions: Option<bool>,
+    pub quiet_seconds: Option<Duration>,
+    pub hold_deletions: Option<bool>,
     #[serde(default)]
     pub include: Vec<String>,
     #[serde(default)]

@@ -1,8 +1,9 @@
 //! Counts the files that the patterns of a section exclude. The keeper gets no notification of these.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::flows::cuts::Rules;
 use crate::flows::pull::walk::walk_readable;
@@ -33,11 +34,11 @@ impl Counter {
     }
 
     pub(super) fn last(&self) -> Option<Excluded> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(_, last)| last.clone())
+        self.last.lock().as_ref().map(|(_, last)| last.clone())
     }
 
     pub(super) fn count_if_due(&self, directory: &Path) {
-        let next = self.last.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(next, _)| *next);
+        let next = self.last.lock().as_ref().map(|(next, _)| *next);
         if next.is_some_and(|next| Instant::now() < next) {
             return;
         }
@@ -50,6 +51,6 @@ impl Counter {
             bytes: files.iter().fold(0, |sum, file| file.facts.bytes.saturating_add(sum)),
             largest: files.into_iter().max_by_key(|file| file.facts.bytes).map(|file| file.path),
         };
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now() + pause, excluded));
+        *self.last.lock() = Some((Instant::now() + pause, excluded));
     }
 }

@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::LazyLock;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{fs, io};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::all;
 use super::runs::{EngineFigures, Now, Run, RunState, Runs};
@@ -129,14 +131,14 @@ fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>)
         let problems = lock().runs.problems(&heard, now());
         reporter.set(without_unknown(engine, problems, &answers));
         let directories = all();
-        let state = lock();
+        let mut state = lock();
         for (shard, is_failing) in state.runs.resting(now()) {
             directories.get(&shard).inspect(|directory| directory.control.set_failing(is_failing));
         }
         let is_expected = records.iter().any(|run| run.state != RunState::Finished);
         let interval = if is_expected { INTERVAL } else { IDLE_INTERVAL };
         sent = records;
-        drop(CHANGED.wait_timeout_while(state, interval, |state| !state.is_changed && !state.is_stopped));
+        CHANGED.wait_while_for(&mut state, |state| !state.is_changed && !state.is_stopped, interval);
     }
 }
 
@@ -200,7 +202,7 @@ fn now() -> Now {
 }
 
 fn lock() -> MutexGuard<'static, State> {
-    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+    STATE.lock()
 }
 
 impl Drop for RunKeeper {

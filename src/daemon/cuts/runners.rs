@@ -7,9 +7,11 @@ use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Directory;
 use super::messages::{CutAnswer, Message, RunBody, RunReport, RunnerReport, answer};
@@ -211,7 +213,7 @@ impl Connection {
 }
 
 fn runners() -> MutexGuard<'static, Option<Runners>> {
-    RUNNERS.lock().unwrap_or_else(PoisonError::into_inner)
+    RUNNERS.lock()
 }
 
 /// Takes the engine's lock. The descriptor does not permit to write.

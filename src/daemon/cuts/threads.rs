@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::excluded::Counter;
 use super::followed::Looks;
@@ -45,7 +47,7 @@ pub fn all() -> BTreeMap<u32, Directory> {
 }
 
 fn lock() -> MutexGuard<'static, BTreeMap<u32, Directory>> {
-    ALL.lock().unwrap_or_else(PoisonError::into_inner)
+    ALL.lock()
 }
 
 /// Starts a keeper for each section, and later one for each other shard that gets a cut.

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{Shutdown, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Time for which an answer is sent although its permit is needed, or the server stops.
 const SENDING_GRACE: Duration = Duration::from_secs(5);
@@ -61,7 +63,7 @@ impl Table {
     }
 
     fn lock(&self) -> MutexGuard<'_, Places> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+        self.places.lock()
     }
 
     /// Returns a permit for a new connection. If none is free, another connection is closed. Returns `None` if no
@@ -73,7 +75,7 @@ impl Table {
                 let closable = places.taken.values_mut().filter(|place| place.is_closable());
                 shut(closable.min_by_key(|place| place.phase != Phase::Reading)?);
             }
-            places = self.freed.wait(places).unwrap_or_else(PoisonError::into_inner);
+            self.freed.wait(&mut places);
         }
         let id = places.next;
         places.next += 1;
@@ -87,7 +89,7 @@ impl Table {
         places.is_stopping = true;
         while !places.taken.is_empty() {
             places.taken.values_mut().filter(|place| place.is_closable()).for_each(shut);
-            places = self.freed.wait_timeout(places, STOP_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+            self.freed.wait_for(&mut places, STOP_INTERVAL);
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, Builder};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::findings::{description, in_shards};
@@ -55,7 +56,7 @@ impl Events {
     /// Returns the events, the latest first.
     pub(super) fn latest(&self) -> Vec<Event> {
         let shown = |(event, shards): &Entry| Event { text: in_shards(shards, &event.text), ..*event };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(shown).collect()
+        self.0.lock().iter().map(shown).collect()
     }
 
     fn follow_cluster(&self, engine: &Engine) {
@@ -99,7 +100,7 @@ impl Events {
     fn note(&self, shard: Option<u32>, text: String) {
         let now = since_epoch().as_millis();
         let unix_millis = u64::try_from(now).unwrap_or(u64::MAX);
-        let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.0.lock();
         if let Some(shard) = shard {
             // The events of one shard keep their order.
             let mut recent = events.iter_mut().take_while(|(event, shards)| {

@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::ShardId;
@@ -76,7 +76,7 @@ impl Figures {
     /// Sets the admin address that this node tells.
     pub(in crate::daemon) fn tell_endpoint(address: SocketAddr) {
         let address = local_address(address);
-        *ENDPOINT.lock().unwrap_or_else(PoisonError::into_inner) = Some(address).filter(|at| at.port() != 0);
+        *ENDPOINT.lock() = Some(address).filter(|at| at.port() != 0);
     }
 
     /// Returns the figures of this node.
@@ -127,7 +127,7 @@ impl Figures {
         let groups = groups.collect();
         let shards = shards.collect();
         let clock = SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs());
-        let endpoint = ENDPOINT.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.to_string());
+        let endpoint = ENDPOINT.lock().map(|at| at.to_string());
         Ok(Self {
             not_ready: status.not_ready,
             warnings,

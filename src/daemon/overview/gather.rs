@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::engines::{EngineRow, engines};
@@ -89,7 +89,7 @@ impl Gatherer {
     /// Gathers an overview. Calls that wait share one, so many pages cannot flood the members.
     fn newer(&self, engine: &Engine, request: RequestFigures) -> Result<(String, VerdictWord), Refusal> {
         let called = Instant::now();
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         if let Some((_, text, word)) = latest.as_ref().filter(|(begun, ..)| *begun > called) {
             return Ok((text.clone(), *word));
         }

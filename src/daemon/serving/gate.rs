@@ -1,9 +1,11 @@
 //! Latest judgement on this node. A thread renews it when a probe asks, so an idle node does no work for it.
 
 use std::net::IpAddr;
-use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::LazyLock;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::balancers::Balancers;
 use super::judge::judge;
@@ -76,8 +78,7 @@ pub fn probe(engine: &Engine, from: Option<IpAddr>) -> Result<(), String> {
     if let Some(began) = gate.renewing_since {
         let time = if is_younger(&gate, USABLE) { PATIENCE } else { RENEWAL_TIME };
         let left = time.saturating_sub(began.elapsed());
-        let waited = RENEWED.wait_timeout_while(gate, left, |gate| gate.renewing_since == Some(began));
-        gate = waited.unwrap_or_else(PoisonError::into_inner).0;
+        RENEWED.wait_while_for(&mut gate, |gate| gate.renewing_since == Some(began), left);
     }
     let hangs = gate.renewing_since.is_some_and(|began| began.elapsed() >= RENEWAL_TIME);
     let answer = match &gate.latest {
@@ -110,5 +111,5 @@ fn renew(engine: &Engine, began: Instant) {
 }
 
 fn lock() -> MutexGuard<'static, Gate> {
-    GATE.lock().unwrap_or_else(PoisonError::into_inner)
+    GATE.lock()
 }

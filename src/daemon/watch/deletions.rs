@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::leaving::Leaving;
@@ -141,20 +142,20 @@ impl Directory {
         let hold = Mutex::new(hold.unwrap_or_default());
         let outlines = Mutex::new(outlines);
         let directory = Arc::new(Self { rules, leaving: Leaving::default(), hold, outlines });
-        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, Arc::clone(&directory));
+        DIRECTORIES.lock().insert(shard, Arc::clone(&directory));
         directory
     }
 
     pub(super) fn hold(&self) -> MutexGuard<'_, Hold> {
-        self.hold.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hold.lock()
     }
 
     pub(super) fn all() -> BTreeMap<u32, Arc<Self>> {
-        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        DIRECTORIES.lock().clone()
     }
 
     fn of(shard: u32) -> Option<Arc<Self>> {
-        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).cloned()
+        DIRECTORIES.lock().get(&shard).cloned()
     }
 
     /// Confirms the deletions that are held now, and waits until they are committed.
@@ -259,7 +260,7 @@ fn discard_within(
         listed => listed.map_err(unavailable)?,
     }
     // Without the lock, the watcher would delete the links as soon as the files are back.
-    let mut outlines = directory.outlines.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut outlines = directory.outlines.lock();
     let is_missing =
         |path: &&String| selects(path) && shard.directory().join(path).symlink_metadata().is_err();
     let missing = Vec::from_iter(paths.iter().chain(outlines.own.0.keys().filter(is_missing)).cloned());

@@ -1,8 +1,9 @@
 //! Lets the watchers register their files at once, before the node leaves or is drained.
 
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::deletions::Directory;
 
@@ -34,7 +35,7 @@ impl Leaving {
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.0.lock())
     }
 }
 

@@ -177,7 +177,7 @@ impl Watcher {
         }
         // The check finds a shard that is not open.
         let _told = watch_files(&self.shard, &self.owners.former, &self.owners.active).wait();
-        let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
+        let Some(mut outlines) = self.directory.outlines.try_lock() else { return };
         let origins = outlines.listed.iter().flatten().map(|(_, origin)| origin.0);
         self.owners.others.extend(origins.filter(|origin| *origin != self.node));
         outlines.take_over(&self.owners.former);
@@ -194,7 +194,7 @@ impl Watcher {
             self.scanner.walk_next();
         }
         self.follow_owners();
-        self.is_settled &= !self.directory.outlines.try_lock().is_ok_and(|mut outlines| outlines.follow());
+        self.is_settled &= !self.directory.outlines.try_lock().is_some_and(|mut outlines| outlines.follow());
         let is_changed = self.scanner.is_due();
         let open = self.shard.admin().check_open().wait();
         if self.is_settled
@@ -326,7 +326,7 @@ impl Watcher {
 
     /// Returns a link or an empty folder that the outline lacks.
     fn unpublished(&self, scan: &Scan) -> Option<String> {
-        let outlines = self.directory.outlines.try_lock().ok()?;
+        let outlines = self.directory.outlines.try_lock()?;
         let is_new = |path: &&String| {
             scan.shapes.contains_key(*path) && entries_below(&self.plan.known, path).next().is_none()
         };
@@ -344,7 +344,7 @@ impl Watcher {
     }
 
     fn note_gone(&self, scan: &Scan) {
-        let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
+        let Some(mut outlines) = self.directory.outlines.try_lock() else { return };
         if let Err(error) = outlines.note_gone(scan, &self.plan.known) {
             tracing::warn!(shard = self.shard.id().0, %error, "the trash may lack deleted folders and links");
         }
@@ -359,8 +359,8 @@ impl Watcher {
         let now = self.plan.now;
         let quiet = self.plan.quiet;
         let published = match self.directory.outlines.try_lock() {
-            Ok(mut outlines) => outlines.publish(&Compared { scan, known, received, now, quiet, holds }),
-            Err(_) => Ok(false),
+            Some(mut outlines) => outlines.publish(&Compared { scan, known, received, now, quiet, holds }),
+            None => Ok(false),
         };
         self.is_settled &= matches!(published, Ok(true));
         let why = format!("links and empty folders: {}", published.err().filter(|_| is_compared)?);

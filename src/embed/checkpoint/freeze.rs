@@ -4,9 +4,11 @@
 //! when the time ends or the caller has stopped waiting, whatever the holder does meanwhile.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::active::{ActiveFiles, Frozen};
 use super::make::Checkpointed;
@@ -59,7 +61,7 @@ impl Freeze {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Freezes the engine. The time limit begins with this call.
@@ -168,8 +170,7 @@ impl Freeze {
                 Phase::Frozen(_) => true,
             };
             if !state.is_over && !left.is_zero() {
-                let waited = self.changed.wait_timeout(state, left);
-                state = waited.unwrap_or_else(PoisonError::into_inner).0;
+                self.changed.wait_for(&mut state, left);
                 continue;
             }
             state.is_over = true;

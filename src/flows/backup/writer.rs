@@ -8,7 +8,8 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::claims::{Claim, other_claim};
 use super::directory::{Backups, DOCUMENTS, FILES, MARK, Mark, NEWER};
@@ -142,7 +143,7 @@ impl Writer {
     }
 
     fn with_ledger(&self, call: impl FnOnce(&mut File) -> io::Result<()>) -> Result<(), BackupError> {
-        let done = call(&mut self.ledger.lock().unwrap_or_else(PoisonError::into_inner));
+        let done = call(&mut self.ledger.lock());
         done.map_err(BackupError::disk(&self.backups.dir.join(LEDGER)))
     }
 }

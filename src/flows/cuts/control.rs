@@ -1,8 +1,10 @@
 //! Handle by which other threads ask the keeper of a directory, and tell it about the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Waker;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::ids::{Nanos, NodeId};
 use crate::handles::engine::Engine;
@@ -239,7 +241,7 @@ impl CutControl {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 

@@ -3,8 +3,10 @@
 use std::num::NonZero;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::{fs, io, thread};
+
+use parking_lot::Mutex;
 
 use super::catalog::Catalog;
 use super::digest_cache::{self, Magic};
@@ -207,10 +209,10 @@ impl Scanner {
         let done = Mutex::new(done);
         let work = || {
             while !is_over() {
-                let Some((path, bytes)) = lock(&unread).next() else { return };
+                let Some((path, bytes)) = unread.lock().next() else { return };
                 let digested = digest_file(&self.root, &path, is_over);
                 let before = position(&self.known, path.as_bytes()).map(|at| &self.known[at]);
-                let mut done = lock(&done);
+                let mut done = done.lock();
                 done.note(path, digested, before);
                 done.progress.count_done(bytes);
                 tell(done.progress);
@@ -221,7 +223,7 @@ impl Scanner {
                 scope.spawn(work);
             }
         });
-        done.into_inner().unwrap_or_else(PoisonError::into_inner)
+        done.into_inner()
     }
 
     /// Logs the entries that the previous scan has not left out for the same reason.
@@ -349,10 +351,6 @@ fn resolve(path: &Path) -> io::Result<(PathBuf, (u64, u64))> {
 
 fn unreadable(root: &Path, why: &io::Error) -> ServeError {
     ServeError::Directory { why: format!("{}: {why}", root.display()) }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

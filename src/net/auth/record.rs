@@ -5,9 +5,10 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use ring::aead::{
     AES_128_GCM, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey,
 };
@@ -127,7 +128,7 @@ impl RecordSealer {
                 }
                 self.owes_update.store(false, Ordering::Relaxed);
                 written += self.record(HANDSHAKE, &KEY_UPDATE, &mut out[written..]);
-                let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).send()?;
+                let next = self.keys.lock().send()?;
                 self.key = RecordKey::new(next)?;
             }
             if out.len() - written < part.len() + RECORD_AROUND_BYTES {
@@ -198,7 +199,7 @@ impl RecordOpener {
             (TEXT, _) if self.messages.is_between() => Ok(HEAD_BYTES..HEAD_BYTES + end),
             (HANDSHAKE, content @ [_, ..]) => {
                 if let Some(update) = self.messages.read(content)? {
-                    let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).receive()?;
+                    let next = self.keys.lock().receive()?;
                     self.key = RecordKey::new(next)?;
                     self.owes_update.fetch_or(update.is_requested, Ordering::Relaxed);
                 }

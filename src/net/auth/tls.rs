@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 
+use super::certificates::Certificates;
 use crate::base::config::TlsMode;
 use crate::base::ids::NodeId;
-
-use super::certificates::Certificates;
 
 /// Certificates of a node, and its rule for plain connections. All clones remember the same peers.
 #[derive(Clone, Debug)]
@@ -53,14 +53,14 @@ impl Tls {
     /// Notes that a peer has used TLS. From then on, this node dials it with TLS only. `address` is given if this node
     /// dialled.
     pub fn saw(&self, node: Option<NodeId>, address: Option<SocketAddr>) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         seen.nodes.extend(node);
         seen.addresses.extend(address);
     }
 
     /// Forgets that a peer has used TLS.
     pub(crate) fn forget(&self, node: Option<NodeId>, address: &SocketAddr) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         seen.nodes.retain(|known| Some(*known) != node);
         seen.addresses.remove(address);
     }
@@ -68,13 +68,13 @@ impl Tls {
     /// Returns the nodes that have used TLS.
     #[must_use]
     pub fn seen_nodes(&self) -> BTreeSet<NodeId> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).nodes.clone()
+        self.seen.lock().nodes.clone()
     }
 
     /// Returns whether a peer has ever used TLS, by its number or its address.
     #[must_use]
     pub fn has_seen(&self, node: Option<NodeId>, address: &SocketAddr) -> bool {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         node.is_some_and(|node| seen.nodes.contains(&node)) || seen.addresses.contains(address)
     }
 }

@@ -1,8 +1,9 @@
 //! Handshake of TLS 1.3 with certificates of both sides. Received bytes come in as arguments, and the bytes to send are
 //! returned. `rustls` does the work, with its unbuffered interface.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};

@@ -4,15 +4,16 @@
 //! Each asks again at the time that it was told, on its core's clock.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
+
+use super::bucket::{Bucket, Passed};
 use crate::base::broken::{self, Broken};
 use crate::base::config::{Direction, Rates, Work, WorkShares};
 use crate::base::ids::{Nanos, ShardId};
 use crate::uring::{Core, sleep_until};
-
-use super::bucket::{Bucket, Passed};
 
 /// Limit of a node or of a shard in one direction. Clones share one state, on any core.
 #[derive(Clone)]
@@ -39,7 +40,7 @@ impl Meter {
     }
 
     fn lock(&self) -> MutexGuard<'_, Bucket> {
-        self.0.bucket.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.bucket.lock()
     }
 
     fn is_limited(&self) -> bool {

@@ -1,7 +1,9 @@
 //! Answers the calls that get an object, and those that return a page of a listing.
 
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::find::{RETRY_AFTER_MILLIS, info_of};
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
@@ -47,14 +49,13 @@ pub(crate) struct Extras {
 
 impl Got {
     pub(crate) fn place(&self) -> Option<Arc<VersionPlace>> {
-        self.place.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.place.as_ref()?.lock().clone()
     }
 
     /// Looks for the file again. It may have landed since, or have been repaired.
     pub(crate) fn renew_place(&self, shard: &Shard) {
         if let Some(place) = &self.place {
-            *place.lock().unwrap_or_else(PoisonError::into_inner) =
-                shard.readers.place_of(&self.version).map(Arc::new);
+            *place.lock() = shard.readers.place_of(&self.version).map(Arc::new);
         }
     }
 }

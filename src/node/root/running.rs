@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::shard::types::error::OpenError;
 
@@ -42,5 +43,5 @@ impl Drop for Running {
 }
 
 fn roots() -> MutexGuard<'static, Vec<PathBuf>> {
-    ROOTS.lock().unwrap_or_else(PoisonError::into_inner)
+    ROOTS.lock()
 }

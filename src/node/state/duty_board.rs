@@ -3,7 +3,9 @@
 //! The keeper on the first core notes the grants, and each shard notes its fence. Every change asks for admission here.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::section::Section;
 use crate::base::broken::{self, Broken};
@@ -157,7 +159,7 @@ impl DutyBoard {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the age of the last confirmation by a majority.

@@ -5,7 +5,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::ids::{Nanos, NodeId};
 use crate::raft::{CallError, Group, GroupRole, MemberFacts};
@@ -98,6 +99,6 @@ impl EngineFacts {
     }
 
     fn lock(&self) -> MutexGuard<'_, (String, EngineStats)> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        self.told.lock()
     }
 }

@@ -1,7 +1,9 @@
 //! Counts the answers of each peer to the streams of a shard, on all cores.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::ids::NodeId;
 
@@ -24,6 +26,6 @@ impl Answers {
     }
 
     fn numbers(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

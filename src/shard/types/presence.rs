@@ -3,8 +3,10 @@
 //! The shard's core notes the holders when it closes the shard or turns a call away. The reply of every call to a shard
 //! looks at this note when the call fails, so a call that was under way does not report a node that has stopped.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::change::ChangeError;
 use super::checkpoint::CheckpointError;
@@ -83,7 +85,7 @@ impl Presences {
 impl ShardPresence {
     /// Notes that the shard is not open now.
     pub(crate) fn note_absence(&self, holders: Holders) {
-        *self.holders.lock().unwrap_or_else(PoisonError::into_inner) = holders;
+        *self.holders.lock() = holders;
         self.absences.fetch_add(1, Ordering::Release);
     }
 
@@ -108,7 +110,7 @@ impl AbsenceWatch {
     /// Returns the holders if the shard was absent at some time since the watch began.
     pub(crate) fn holders(&self) -> Option<Holders> {
         let was_absent = self.presence.absences.load(Ordering::Acquire) != self.seen;
-        was_absent.then(|| *self.presence.holders.lock().unwrap_or_else(PoisonError::into_inner))
+        was_absent.then(|| *self.presence.holders.lock())
     }
 }
 

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+
+use parking_lot::Mutex;
 
 use super::presence::{AbsenceWatch, ShardError, ShardFailure};
 use crate::state::cluster::Holders;
@@ -82,7 +84,7 @@ impl<T> Replier<T> {
         let shared = self.0.clone();
         move || {
             let Some(shared) = &shared else { return true };
-            let state = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let state = shared.0.lock();
             match *state {
                 State::Waiting(_) => Arc::strong_count(shared) == 2,
                 State::Answered(_) | State::Dropped => Arc::strong_count(shared) == 1,
@@ -109,7 +111,7 @@ impl<T> Drop for Replier<T> {
 
 impl<T> Shared<T> {
     fn settle(&self, to: State<T>) {
-        let before = std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), to);
+        let before = std::mem::replace(&mut *self.0.lock(), to);
         let State::Waiting(Some(waker)) = before else { return };
         match Core::try_current() {
             Some(core) => core.wake_outside(waker),
@@ -187,11 +189,11 @@ impl<T, E: From<NoAnswer>> Future for Reply<T, E> {
         let (shared, explainer) = match &mut self.0 {
             Source::Core(shared, explainer) => (shared, explainer),
             Source::Here(work) => {
-                let work = work.get_mut().unwrap_or_else(PoisonError::into_inner);
+                let work = work.get_mut();
                 return work.as_mut().poll(context);
             }
         };
-        let mut state = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = shared.0.lock();
         if let State::Waiting(place) = &mut *state {
             *place = Some(context.waker().clone());
             return Poll::Pending;

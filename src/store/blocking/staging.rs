@@ -99,8 +99,9 @@ impl<D: PlacingDisk> Placer<D> {
         D: Send + Sync,
         D::File: Send,
     {
-        use std::sync::{Mutex, PoisonError};
         use std::{iter, panic, thread};
+
+        use parking_lot::Mutex;
 
         /// Most threads of a group, and so the most requests that it has at the disk.
         const THREADS_MAX: usize = 4;
@@ -109,7 +110,7 @@ impl<D: PlacingDisk> Placer<D> {
             files.iter().filter(|(wanted, _)| wanted.bytes >= crate::base::limits::SEGMENT_BYTES_DIRECT_MIN);
         let threads = direct.count().clamp(1, THREADS_MAX);
         let files = Mutex::new(files.into_iter().enumerate());
-        let next = || files.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let next = || files.lock().next();
         self.with_buffers(threads, |this, buffers| {
             let (own, others) = buffers.split_first_mut().expect("there is a thread");
             thread::scope(|scope| {

@@ -2,16 +2,17 @@
 //! See kernel-notes/directory-changes.md.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
-use crate::uring::errno::Errno;
-use crate::uring::ring::Unpark;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::blocking::Reply;
 use super::sys;
 use super::wake::Wake;
+use crate::uring::errno::Errno;
+use crate::uring::ring::Unpark;
 
 /// Job of a helper thread.
 pub(super) trait Work: Send + 'static {
@@ -99,7 +100,9 @@ impl<J: Work> Helper<J> {
         let wanted = queues.idle.min(self.new.len());
         queues.jobs.extend(self.new.drain(..));
         drop(queues);
-        (0..wanted).for_each(|_| self.shared.work.notify_one());
+        for _ in 0..wanted {
+            self.shared.work.notify_one();
+        }
     }
 
     /// Returns the results that have arrived since the last call.
@@ -141,8 +144,8 @@ pub(super) fn run_once(work: Box<dyn FnOnce() + Send>) {
 fn turn_to_move(dir: i32) -> Option<MutexGuard<'static, ()>> {
     static TURNS: Mutex<BTreeMap<u64, &'static Mutex<()>>> = Mutex::new(BTreeMap::new());
     let device = super::finish::stat(&sys::facts(dir).ok()?).device;
-    let turn = *TURNS.lock().ok()?.entry(device).or_insert_with(|| Box::leak(Box::default()));
-    turn.lock().ok()
+    let turn = *TURNS.lock().entry(device).or_insert_with(|| Box::leak(Box::default()));
+    Some(turn.lock())
 }
 
 impl<J> Drop for Helper<J> {
@@ -153,7 +156,7 @@ impl<J> Drop for Helper<J> {
 
 impl<J> Shared<J> {
     fn queues(&self) -> MutexGuard<'_, Queues<J>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     fn stop(&self) {
@@ -168,7 +171,7 @@ impl<J: Work> Shared<J> {
         let mut queues = self.queues();
         while queues.jobs.is_empty() && !queues.is_stopped {
             queues.idle += 1;
-            queues = self.work.wait(queues).unwrap_or_else(PoisonError::into_inner);
+            self.work.wait(&mut queues);
             queues.idle -= 1;
         }
         queues.jobs.pop_front()

@@ -6,16 +6,17 @@
 //! - The removal of a pin waits for the list too. So each listed pin still exists when the table gets it.
 
 use std::cell::Cell;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
+
+use super::state::Pins;
 use crate::base::limits::INVENTORY_PAGE_RECORDS;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::locks::Locks;
 use crate::store::segment::private_names::{SegmentVersion, is_draft};
 use crate::uring::{Dir, Errno, Name, NameFilter, yield_now};
-
-use super::state::Pins;
 
 /// Progress of the one listing that a store needs.
 #[derive(Default)]
@@ -108,7 +109,7 @@ struct Versions {
 
 impl Versions {
     fn lock(&self) -> MutexGuard<'_, Vec<SegmentVersion>> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found.lock()
     }
 }
 

@@ -4,18 +4,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use crate::base::buckets::Stamp;
-use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId, UnixNanos};
-use crate::base::problems::{Problem, ProblemKind};
-use crate::uring::{Core, Room, Space};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::clock::Clock;
 use super::history::History;
 use super::note::{Past, TrashCause, TrashNote};
 use super::rules::{TrashRules, TrashStatus};
+use crate::base::buckets::Stamp;
+use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId, UnixNanos};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::store::segment::private_names::SegmentVersion;
+use crate::uring::{Core, Room, Space};
 
 /// Unit in which a file counts.
 const BLOCK_BYTES: u64 = 4096;
@@ -230,7 +231,7 @@ impl TrashIndex {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

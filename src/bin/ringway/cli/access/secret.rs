@@ -7,9 +7,9 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use clap::Subcommand;
+use parking_lot::Mutex;
 use ringway::OpenError;
 use ringway::admin::access::admin_token;
 use ringway::internal::{create_flushed, replace_durably};
@@ -125,7 +125,7 @@ fn read_beginning(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     if !facts.file_type().is_fifo() {
         return read();
     }
-    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pipes = PIPES.lock();
     Ok(match pipes.entry((facts.dev(), facts.ino())) {
         Entry::Occupied(known) => known.get().clone(),
         Entry::Vacant(new) => new.insert(read()?).clone(),

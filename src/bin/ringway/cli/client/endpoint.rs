@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{io, thread};
 
+use parking_lot::Mutex;
 use ringway::admin::access::{Certificates, TokenRight};
 use ringway::admin::backup::NodeError;
 use ringway::status::{NodeStatus, ProblemKind};
@@ -271,7 +272,7 @@ impl Endpoint {
         body: Option<Vec<u8>>,
         token: Option<String>,
     ) -> Result<Reply, RequestError> {
-        let frozen = || self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
+        let frozen = || self.frozen.lock();
         let is_change = body.is_some() && !QUESTIONS.contains(&path);
         let doubt = if is_change { "; a change that was sent may still happen" } else { "" };
         let given_up = |why: String| RequestError { is_given_up: true, ..self.failed(why) };

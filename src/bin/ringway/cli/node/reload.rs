@@ -1,9 +1,10 @@
 //! Takes up a changed configuration while the node runs: `ringway reload`, SIGHUP, new certificates and keys.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use clap::Args;
+use parking_lot::Mutex;
 use ringway::admin::access::Access;
 use ringway::internal::{check_links, name_config_file};
 use ringway::status::{Problem, ProblemKind, ProblemReporter, Severity};
@@ -153,7 +154,7 @@ impl Running {
         let loaded = daemon::load(&self.config).map_err(|error| error.to_string())?;
         let read = credentials::read(&loaded).map_err(|failure| failure.message)?;
         let access = read.access().map_err(|failure| failure.message)?;
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if let Some(new) = &read.tls {
             new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
         } else if read.unstated.implies_tls && state.read.tls.is_some() {
@@ -210,7 +211,7 @@ impl Running {
 
     /// Takes up renewed certificates. Other changes of the configuration wait for a reload.
     pub(super) fn look_at_certificates(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         self.s3_certificate.set(self.look_at_s3_certificate(&mut state));
         let State {
             read: ReadAccess { secret, previous, tls: Some(tls), unstated, admin, s3, .. },
@@ -240,7 +241,7 @@ impl Running {
 
     /// Takes up a changed file of access keys.
     pub(super) fn look_at_keys(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let State { read: ReadAccess { secret, previous, admin, s3, .. }, keys_renewal, .. } = &mut *state;
         let Some((server, rules)) = self.s3.as_ref().zip(s3.as_mut()) else { return };
         let read = || credentials::s3_keys(&rules.settings, secret, previous.as_deref());

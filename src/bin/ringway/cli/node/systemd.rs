@@ -4,10 +4,10 @@
 //! A process may close its node and open it again. systemd sees one start and one stop all the same.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
+use parking_lot::{Mutex, MutexGuard};
 use ringway::Engine;
 use sd_notify::NotifyState;
 
@@ -57,7 +57,7 @@ pub(super) fn goes_on(time: Duration) {
 
 fn open_node() -> MutexGuard<'static, Option<Engine>> {
     static NODE: Mutex<Option<Engine>> = Mutex::new(None);
-    NODE.lock().unwrap_or_else(PoisonError::into_inner)
+    NODE.lock()
 }
 
 fn tell(state: NotifyState<'_>) {

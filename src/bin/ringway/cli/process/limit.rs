@@ -6,12 +6,12 @@
 //! The default of such a flag is no limit of the whole command. Reading or copying large files may take longer, and a
 //! frozen node is noticed by its silence.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, process, thread};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::exit::Exit;
 use super::log;
@@ -99,5 +99,5 @@ pub(crate) fn passed() -> String {
 }
 
 fn limit() -> MutexGuard<'static, Limit> {
-    LIMIT.lock().unwrap_or_else(PoisonError::into_inner)
+    LIMIT.lock()
 }

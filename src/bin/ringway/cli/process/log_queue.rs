@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use ringway::status::{Problem, ProblemKind};
 
 use super::output::count;
@@ -69,9 +70,7 @@ impl LogQueue {
         let begun = Instant::now();
         let mut state = self.lock();
         while !state.is_idle() && begun.elapsed() < FLUSH_TIME_MAX {
-            let waited;
-            (state, waited) =
-                self.written.wait_timeout(state, STALL_TIME).unwrap_or_else(PoisonError::into_inner);
+            let waited = self.written.wait_for(&mut state, STALL_TIME);
             if waited.timed_out() {
                 return;
             }
@@ -99,7 +98,7 @@ impl LogQueue {
         let mut state = self.lock();
         loop {
             let Some(line) = state.pop() else {
-                state = self.queued.wait(state).unwrap_or_else(PoisonError::into_inner);
+                self.queued.wait(&mut state);
                 continue;
             };
             let dropped = state.dropped;
@@ -124,7 +123,7 @@ impl LogQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::copy::Placed;
 use super::import::Item;
@@ -46,13 +47,13 @@ pub(super) fn register(
 ) -> Result<(), Failure> {
     let worker = Worker { plan, token: read_token(&plan.secret_file)?, stop };
     let jobs = Mutex::new(worker.jobs(items, pending)?);
-    let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+    let next = || jobs.lock().pop_front();
     let work = || {
         let endpoint = endpoint(plan).with_token(&worker.token);
         while let Some(job) = next() {
             if let Err(failure) = worker.settle(&endpoint, &job) {
                 // The other workers must not begin another batch.
-                jobs.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                jobs.lock().clear();
                 return Err(failure);
             }
         }
