@@ -1,4 +1,4 @@
-//! Plain values and pure functions that all other folders use. Nothing here does I/O.
+//! Plain values and pure functions that all other folders use, and background jobs. Nothing here does I/O.
 //!
 //! | module | content |
 //! |---|---|
@@ -8,11 +8,13 @@
 //! | `config` | the configuration of a node |
 //! | `stats`, `problems`, `log_target` | counters, the list of problems, and the targets of log events |
 //! | `broken` | faults that tests inject |
+//! | `job`, `backoff` | background threads that end with their owners, and the delays between retries |
 //! | `heap` | a hint for the allocator |
 //! | `buckets` | the paths of buckets, the time of a log, and ranges of notes (D46) |
 //! | `wire` | frames and records as bytes |
 //! | `digest` | the hash tree of a segment, and the SHA-256 kernels |
 
+pub(crate) mod backoff;
 pub mod broken;
 pub(crate) mod buckets;
 pub mod config;
@@ -20,6 +22,7 @@ pub mod digest;
 pub(crate) mod error;
 pub(crate) mod heap;
 pub mod ids;
+pub(crate) mod job;
 pub mod limits;
 pub(crate) mod log_target;
 pub(crate) mod problems;
