@@ -4,6 +4,7 @@
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::shard::Shard;
+use crate::base::backoff::Backoff;
 use crate::base::ids::Nanos;
 use crate::node::state::request::Request;
 use crate::shard::types::change::ChangeError;
@@ -13,9 +14,8 @@ use crate::uring::sleep;
 
 /// Attempts of a change that wait for the shard's whole time-out.
 const TIMEOUTS_MAX: u32 = 3;
-/// First and longest pause between two attempts.
-const PAUSE_FIRST: Nanos = Nanos::from_millis(1);
-const PAUSE_MAX: Nanos = Nanos::from_secs(1);
+/// Back-off between two attempts.
+const BACKOFF: Backoff = Backoff::new(Nanos::MILLISECOND, Nanos::SECOND);
 
 /// Error of a call that [`repeat`] can repeat: [`ChangeError`] and [`LocateError`].
 pub trait Repeatable: Send {
@@ -105,19 +105,23 @@ pub(super) async fn with_room<T, E: Repeatable, F: Future<Output = Result<T, E>>
     }
 }
 
-/// Sum of the pauses of one call. Each pause is as long as all before it.
+/// Pauses of one call. The first delay comes twice, so each pause is as long as all before it, up to the limit.
 #[derive(Default)]
-struct Pauses(Nanos);
+struct Pauses {
+    count: u32,
+    sum: Nanos,
+}
 
 impl Pauses {
     /// Waits before another attempt. Returns false if the call has to give up.
     async fn pause(&mut self, shard: &Shard) -> bool {
-        if self.0 >= shard.timeout {
+        if self.sum >= shard.timeout {
             return false;
         }
-        let time = self.0.clamp(PAUSE_FIRST, PAUSE_MAX);
+        let time = BACKOFF.nth_delay(self.count.saturating_sub(1));
         let (replier, over) = reply::<(), NoAnswer>();
-        self.0 = self.0.plus(time);
+        self.count = self.count.saturating_add(1);
+        self.sum = self.sum.plus(time);
         let timer = Request::task(async move |_| {
             sleep(time).await;
             replier.answer(Ok(()));

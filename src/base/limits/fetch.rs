@@ -1,5 +1,6 @@
 //! Bounds of fetching: concurrency, queues, rate limits, sources, and the cores that help with one segment.
 
+use crate::base::backoff::Backoff;
 use crate::base::ids::Nanos;
 
 use super::{CHUNK_BYTES, PROGRESS_TIMEOUT, STREAM_CREDIT_BYTES};
@@ -119,6 +120,8 @@ pub const FETCH_ATTEMPTS_MAX: u32 = 3;
 pub const BACKOFF_FIRST: Nanos = Nanos::from_millis(500);
 /// Longest pause between attempts.
 pub const BACKOFF_MAX: Nanos = Nanos::from_secs(30);
+/// Back-off of a fetch, and of other work that waits for a disk or a peer.
+pub(crate) const BACKOFF: Backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
 /// Number of occasions within `DAMAGE_WINDOW` on which a source sent damaged chunks, after which it is set aside.
 pub const DAMAGE_OCCASIONS_MAX: usize = 3;
 /// Period in which damaged chunks count against a source. The period holds many pauses of `BACKOFF_MAX`, so that a

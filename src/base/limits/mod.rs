@@ -13,6 +13,7 @@ mod raft;
 mod tail;
 mod transport;
 
+use crate::base::backoff::Backoff;
 use crate::base::ids::Nanos;
 
 pub use fetch::*;
@@ -172,8 +173,8 @@ pub const REGISTRAR_READY_MAX: usize = 2 * REGISTRAR_BATCH_MAX;
 pub const REGISTRAR_BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Files that a registrar digests at a time.
 pub const REGISTRAR_DIGESTS_MAX: usize = STORE_OPERATIONS_MAX;
-/// First pause of a registrar after a disk error. The pause doubles with each error, up to `BACKOFF_MAX`.
-pub const REGISTRAR_BACKOFF_FIRST: Nanos = Nanos::from_millis(50);
+/// Back-off of a registrar after a disk error.
+pub(crate) const REGISTRAR_BACKOFF: Backoff = Backoff::new(Nanos::from_millis(50), BACKOFF_MAX);
 /// Time that a stopping node waits for its registrars. Changes that are left stay in the queues for the next start.
 pub const REGISTRAR_STOP_TIMEOUT: Nanos = Nanos::from_secs(2);
 

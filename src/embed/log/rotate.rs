@@ -12,7 +12,7 @@ use futures_util::future::{Either, select};
 use super::feed::{TICK, feed, feed_forever};
 use super::writer::Shared;
 use crate::base::ids::Nanos;
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::base::limits::BACKOFF;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::handles::tail::Tail;
 use crate::shard::growing::{CheckedLog, LogUnchecked};
@@ -171,7 +171,7 @@ async fn insist<T>(
     attempt: impl AsyncFn() -> Result<T, LogError>,
 ) -> Result<T, LogError> {
     let reporter = shard.replica.problems.reporter();
-    let mut rest = BACKOFF_FIRST;
+    let mut backoff = BACKOFF;
     loop {
         let error = match attempt().await {
             Ok(done) => return Ok(done),
@@ -182,8 +182,7 @@ async fn insist<T>(
         let remedy = "start the nodes that are down, and check the disk; the writer tries again";
         let problem = Problem::new(ProblemKind::RotationWaits, message, remedy);
         reporter.set([problem.in_shard(shard.id()).at_path(tail.path())]);
-        sleep(rest).await;
-        rest = Nanos(rest.0 * 2).min(BACKOFF_MAX);
+        sleep(backoff.next_delay()).await;
     }
 }
 

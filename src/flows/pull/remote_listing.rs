@@ -11,11 +11,12 @@ use super::left_out::{LeftOutReason, Omitted};
 use super::listing::{Answer, Boxed, ListRequest, ListingError, Row};
 use super::report::{PullError, PullProgress};
 use crate::base::ids::{GroupId, Nanos};
-use crate::base::limits::{ANSWER_TIMEOUT, BACKOFF_FIRST, ENTRIES_MAX, PAGE_ENTRIES_MAX, SOURCE_BUSY_MAX};
+use crate::base::limits::{
+    ANSWER_TIMEOUT, BACKOFF, BACKOFF_FIRST, ENTRIES_MAX, PAGE_ENTRIES_MAX, SOURCE_BUSY_MAX,
+};
 use crate::base::wire::{Body, Class, Cursor, ListPage, Purpose};
 use crate::flows::pull::archive::entry::{Entries, Entry, ROOT};
 use crate::flows::pull::listing;
-use crate::net::transfer::back_off;
 use crate::net::transport::{Peer, RefusedCode, Stream, Transport};
 use crate::store::segment::is_inside_link;
 use crate::uring::{Core, sleep, timeout};
@@ -61,7 +62,7 @@ async fn open(transport: &Transport, peer: Peer, tell: &dyn Fn(PullProgress)) ->
         match error.refusal() {
             Some(RefusedCode::Busy) if Core::current().now().since(begun) < SOURCE_BUSY_MAX => {
                 tell(PullProgress { waits_for_source: true, ..PullProgress::default() });
-                sleep(back_off(refusals)).await;
+                sleep(BACKOFF.nth_delay(refusals)).await;
             }
             Some(RefusedCode::Busy) => break,
             _ if error.is_refusal() => return Err(PullError::Refused { why }),

@@ -54,5 +54,5 @@ pub use reuse_content::{ContentLookup, LocalShards};
 pub use serve::{Holdings, Page, Pages, ServeLimiter, serve};
 pub use share::{Share, Told};
 pub use single_chunk::SingleChunk;
-pub use source::{Announced, Sources, back_off};
+pub use source::{Announced, Sources};
 pub use spread::Part;

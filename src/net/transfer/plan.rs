@@ -13,14 +13,14 @@ use crate::base::config::Work;
 use crate::base::digest::chunk_count;
 use crate::base::ids::{Digest, Nanos, NodeId, SegmentId};
 use crate::base::limits::{
-    BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_BEHIND_MAX, FETCH_QUEUE_MAX, FETCHES_BEHIND_MAX,
+    BACKOFF, BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_BEHIND_MAX, FETCH_QUEUE_MAX, FETCHES_BEHIND_MAX,
     FETCHES_MAX, LEAF_BYTES, NODES_MAX, ORIGIN_ASKS_MAX, ORIGIN_PAUSE, SPREAD_BYTES_MIN,
 };
 use crate::store::segment::is_part_file;
 
 use super::content_queue::LookupQueue;
 use super::failure::Failure;
-use super::source::{Sources, back_off};
+use super::source::Sources;
 use super::spread::{Part, among_holders, among_replicas};
 
 /// Pause of a part for which the disk has had no room. A whole plan of such parts makes 200 attempts a second.
@@ -268,7 +268,7 @@ impl Plan {
             let listed = sources.listed(item.want.origin, &item.want.path, now);
             if listed.as_ref().is_some_and(Vec::is_empty) {
                 // This is no failure: the embedder does not know a source yet.
-                item.ready_at = now.plus(back_off(item.unknown));
+                item.ready_at = now.plus(BACKOFF.nth_delay(item.unknown));
                 item.unknown = item.unknown.saturating_add(1);
                 let later = item.due();
                 self.ready.remove(&due);
@@ -393,7 +393,7 @@ impl Plan {
             item.tried.clear();
             now.plus(PART_PAUSE)
         } else if failure == Failure::DiskFull {
-            self.paused_until = Some(now.plus(back_off(1)));
+            self.paused_until = Some(now.plus(BACKOFF.nth_delay(1)));
             item.tried.pop();
             now
         } else if others {
@@ -578,10 +578,10 @@ impl Item {
     fn end_round(&mut self) -> Nanos {
         if std::mem::take(&mut self.met_busy) {
             self.busy = self.busy.saturating_add(1);
-            return back_off(self.busy - 1);
+            return BACKOFF.nth_delay(self.busy - 1);
         }
         self.attempts = self.attempts.saturating_add(1);
-        if self.attempts >= FETCH_ATTEMPTS_MAX { BACKOFF_MAX } else { back_off(self.attempts - 1) }
+        if self.attempts >= FETCH_ATTEMPTS_MAX { BACKOFF_MAX } else { BACKOFF.nth_delay(self.attempts - 1) }
     }
 
     fn is_refused_part(&self) -> bool {

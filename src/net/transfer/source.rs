@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId, SegmentId};
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::base::limits::BACKOFF;
 use crate::base::log_target;
 use crate::base::stats::LogThrottle;
 
@@ -207,7 +207,7 @@ impl Sources {
             return;
         };
         if source.rests_until <= now {
-            source.rests_until = now.plus(back_off(source.failures));
+            source.rests_until = now.plus(BACKOFF.nth_delay(source.failures));
             source.failures = source.failures.saturating_add(1);
             source.was_out_of_reach = failure.is_out_of_reach();
         }
@@ -221,7 +221,7 @@ impl Sources {
         if came {
             source.late = 0;
         } else if source.shares_from <= now {
-            source.shares_from = now.plus(back_off(source.late));
+            source.shares_from = now.plus(BACKOFF.nth_delay(source.late));
             source.late = source.late.saturating_add(1);
         }
     }
@@ -269,16 +269,10 @@ impl Announced {
     }
 }
 
-/// Returns the rest after `failures` failures in a row. It doubles from `BACKOFF_FIRST` to `BACKOFF_MAX`.
-#[must_use]
-pub fn back_off(failures: u32) -> Nanos {
-    let factor = 1_u64.checked_shl(failures.min(32)).unwrap_or(u64::MAX);
-    Nanos(BACKOFF_FIRST.0.saturating_mul(factor).min(BACKOFF_MAX.0))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::limits::BACKOFF_FIRST;
     use crate::base::limits::SOURCE_ASIDE;
 
     const ID: SegmentId = SegmentId { index: LogIndex(5), ordinal: 0 };
@@ -420,6 +414,5 @@ mod tests {
         assert_eq!(sources.choose(ID, NodeId(1), &[], first), Some(NodeId(1)));
         sources.end(NodeId(1), Err(Failure::NoProgress), first);
         assert_eq!(sources.next_rested(first), Some(first.plus(Nanos(BACKOFF_FIRST.0 * 2))));
-        assert_eq!(back_off(40), BACKOFF_MAX);
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use crate::base::backoff::Backoff;
 use crate::base::broken::{self, Broken};
 use crate::base::config::UNKNOWN_HOST;
 use crate::base::ids::{GroupId, Nanos, NodeId};
@@ -79,7 +80,7 @@ impl Dials {
     fn failed(&self, key: DialKey, error: DialError, now: Nanos, chance: u64) {
         let mut failures = self.failures.borrow_mut();
         let count = failures.get(&key).map_or(0, |failure| failure.count).saturating_add(1);
-        let pause = DIAL_BACKOFF_FIRST.0.saturating_mul(1 << (count - 1).min(16)).min(DIAL_BACKOFF_MAX.0);
+        let pause = Backoff::new(DIAL_BACKOFF_FIRST, DIAL_BACKOFF_MAX).nth_delay(count - 1).0;
         // The pause is between half and all of its nominal length.
         let pause = Nanos(pause / 2 + chance % (pause / 2 + 1));
         failures.insert(key, Failure { count, at: now, retry_at: now.plus(pause), error });

@@ -1,15 +1,14 @@
 //! Record of a shard that this node cannot open: the cause, the remedy, and the time of the next attempt.
 
+use crate::base::backoff::Backoff;
 use crate::base::ids::{Nanos, ShardId};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Problems};
 use crate::shard::types::error::OpenError;
 use crate::state::cluster::NotHere;
 use crate::uring::{Core, Errno};
 
-/// Pause after the first attempt. Each further pause is twice as long.
-const PAUSE_FIRST: Nanos = Nanos::from_millis(250);
-/// Longest such pause. An operator who has applied the remedy waits for this time.
-const PAUSE_MAX: Nanos = Nanos::from_secs(8);
+/// Back-off between two attempts. An operator who has applied the remedy waits for its longest delay.
+const BACKOFF: Backoff = Backoff::new(Nanos::from_millis(250), Nanos::from_secs(8));
 /// Smallest ratio of a pause to its attempt, which may read the whole log and inventory.
 const PAUSE_PER_ATTEMPT: u64 = 10;
 
@@ -34,7 +33,7 @@ pub(super) struct Unopened {
     /// Error of the last attempt.
     pub(crate) why: String,
     pub(super) next_attempt: Nanos,
-    pause: Nanos,
+    backoff: Backoff,
     reporter: ProblemReporter,
 }
 
@@ -63,14 +62,15 @@ impl Unopened {
                 "mount the disk for writing, or repair the named file or directory; the node tries again";
             (NotHere::Inaccessible, error.to_string(), remedy.to_owned())
         };
-        let (pause, reporter) = match earlier {
-            Some(earlier) => (Nanos(earlier.pause.0 * 2).min(PAUSE_MAX), earlier.reporter),
-            None => (PAUSE_FIRST, problems.reporter()),
+        let (mut backoff, reporter) = match earlier {
+            Some(earlier) => (earlier.backoff, earlier.reporter),
+            None => (BACKOFF, problems.reporter()),
         };
         let message = format!("this node cannot open the shard: {why}");
         reporter.set([Problem::new(ProblemKind::ShardUnopened, message, remedy).in_shard(id)]);
         let now = Core::current().now();
+        let pause = backoff.next_delay();
         let next_attempt = now.plus(pause.max(Nanos(now.since(begun).0.saturating_mul(PAUSE_PER_ATTEMPT))));
-        Self { cause, why, next_attempt, pause, reporter }
+        Self { cause, why, next_attempt, backoff, reporter }
     }
 }

@@ -8,7 +8,7 @@ use openraft::Raft;
 use openraft_rt::WatchReceiver;
 
 use crate::base::ids::Nanos;
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, LOG_BYTES_KEPT};
+use crate::base::limits::{BACKOFF, BACKOFF_MAX, LOG_BYTES_KEPT};
 use crate::raft::log::{Log, LogFigures};
 use crate::raft::machine::Machine;
 use crate::raft::network::RpcPool;
@@ -54,7 +54,7 @@ impl<M: Machine> Policy<M> {
     pub(super) async fn run(self) {
         // Bytes that the log wrote before this task started count, too.
         let mut written = LogFigures::default();
-        let mut back_off = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         let mut renew_at = Nanos(0);
         loop {
             let base = written;
@@ -69,7 +69,7 @@ impl<M: Machine> Policy<M> {
                 Ok(()) => {
                     self.failed.last.take();
                     written = figures;
-                    back_off = BACKOFF_FIRST;
+                    backoff.reset();
                     let now = Core::current().now();
                     renew_at =
                         now.plus(RENEWAL_PAUSE_MIN.max(Nanos(now.since(begun).0 * RENEWAL_PAUSE_FACTOR)));
@@ -77,8 +77,7 @@ impl<M: Machine> Policy<M> {
                 Err(fault) => {
                     self.failed.count.set(self.failed.count.get() + 1);
                     self.failed.last.replace(Some(fault));
-                    sleep(back_off).await;
-                    back_off = Nanos(back_off.0.saturating_mul(2)).min(BACKOFF_MAX);
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }

@@ -9,7 +9,7 @@ use super::state::{Tails, disk};
 use super::tail::Tail;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos};
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::base::limits::BACKOFF;
 use crate::base::log_target;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::shard::types::tail::TailError;
@@ -155,15 +155,14 @@ impl Tails {
     async fn clear_tail(self: Rc<Self>, tail: Rc<Tail>, end: End) {
         let _turn = tail.turn().await;
         let reporter = self.replica.problems.reporter();
-        let mut rest = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         while !self.replica.is_stopped() {
             let Err(error) = self.clear_files(&tail, &end).await else { break };
             let message =
                 format!("the copy of a growing file that has ended cannot be moved or removed: {error}");
             let problem = Problem::new(ProblemKind::FileBlocked, message, "check the disk");
             reporter.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
-            sleep(rest).await;
-            rest = Nanos(rest.0 * 2).min(BACKOFF_MAX);
+            sleep(backoff.next_delay()).await;
         }
         self.has_ended(tail.path.as_str());
     }

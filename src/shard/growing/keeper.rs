@@ -15,6 +15,7 @@ use super::survey::Survey;
 use super::tail::Tail;
 use super::voters::FORGOTTEN;
 use super::writing::Writing;
+use crate::base::backoff::Backoff;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::TAIL_SILENCE;
@@ -27,8 +28,8 @@ use crate::uring::{Core, Priority, sleep, timeout};
 /// Shortest and longest interval between two looks.
 const LOOK_FIRST: Nanos = Nanos::from_millis(100);
 const LOOK_MAX: Nanos = Nanos::from_secs(4);
-/// Longest pause between two completions of one file. Each costs entries of the log.
-const PAUSE_MAX: Nanos = Nanos::from_secs(16);
+/// Back-off between two completions of one file. Each costs entries of the log.
+const COMPLETION_BACKOFF: Backoff = Backoff::new(LOOK_FIRST, Nanos::from_secs(16));
 /// Completions that run at the same time.
 const COMPLETIONS_MAX: usize = 16;
 
@@ -40,7 +41,7 @@ impl Tails {
     pub(crate) async fn keep_forever(self: Rc<Self>) {
         let reporter = self.replica.problems.reporter();
         let mut quiet = Quiet::new();
-        let mut rest = LOOK_FIRST;
+        let mut backoff = Backoff::new(LOOK_FIRST, LOOK_MAX);
         while !self.replica.is_stopped() {
             let woken = self.keeping.woken.notified();
             let mut problems = Vec::new();
@@ -62,15 +63,15 @@ impl Tails {
             let is_busy = self.complete_all(&due, &mut problems).await;
             reporter.set(problems);
             let is_lost = self.folder_state.get() == Folder::Lost;
-            rest = if is_busy || is_lost || quiet != before {
-                LOOK_FIRST
+            if is_busy || is_lost || quiet != before {
+                backoff.reset();
             } else {
-                Nanos(rest.0 * 2).min(LOOK_MAX)
-            };
+                backoff.double();
+            }
             let has_files = !self.is_empty() || !self.replica.manifest().aim().is_empty();
             if is_lost || has_files {
                 sleep(LOOK_FIRST).await;
-                let _either = timeout(rest.since(LOOK_FIRST), woken).await;
+                let _either = timeout(backoff.delay().since(LOOK_FIRST), woken).await;
             } else {
                 woken.await;
             }
@@ -161,8 +162,9 @@ impl Tails {
     async fn complete_once(self: Rc<Self>, path: String, seen: u64, members: BTreeSet<NodeId>) {
         let done = self.complete(&path, seen, &members).await;
         if let Some(completion) = self.keeping.completions.borrow_mut().get_mut(&path) {
-            completion.pause = Nanos(completion.pause.0 * 2).clamp(LOOK_FIRST, PAUSE_MAX);
-            (completion.is_running, completion.next) = (false, Core::current().now().plus(completion.pause));
+            let delay = COMPLETION_BACKOFF.nth_delay(completion.attempts);
+            completion.attempts = completion.attempts.saturating_add(1);
+            (completion.is_running, completion.next) = (false, Core::current().now().plus(delay));
             completion.error = done.err();
         }
         self.wake();

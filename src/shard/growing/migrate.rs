@@ -15,6 +15,7 @@ use super::receive::APPLIED_WITHIN;
 use super::state::Tails;
 use super::survey::Survey;
 use super::tail::{Doubt, Tail};
+use crate::base::backoff::Backoff;
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::base::limits::BACKOFF_FIRST;
 use crate::base::problems::{Problem, ProblemKind};
@@ -203,13 +204,13 @@ impl Tails {
     }
 
     async fn settle_all_doubts(self: Rc<Self>) {
-        let mut rest = BACKOFF_FIRST;
+        let mut backoff = Backoff::new(BACKOFF_FIRST, LOOK);
         while !self.replica.is_stopped() && !self.doubted().is_empty() {
             if self.replica.group().leader().is_some() {
                 self.settle_doubts().await;
-                rest = Nanos(rest.0 * 2).min(LOOK);
+                backoff.double();
             }
-            sleep(rest).await;
+            sleep(backoff.delay()).await;
         }
         self.doubts.is_settling.set(false);
     }

@@ -65,10 +65,10 @@ pub(super) struct Keeping {
 #[derive(Default)]
 pub(super) struct Completion {
     pub(super) is_running: bool,
-    /// Aim at the last attempt, the earliest time for the next one, and the pause before that.
+    /// Aim at the last attempt, the earliest time for the next one, and the number of attempts.
     pub(super) aim: Voters,
     pub(super) next: Nanos,
-    pub(super) pause: Nanos,
+    pub(super) attempts: u32,
     pub(super) error: Option<TailError>,
 }
 

@@ -18,10 +18,11 @@
 use std::rc::Rc;
 
 use super::state::Registrar;
+use crate::base::backoff::Backoff;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, SessionId};
 use crate::base::limits::{
-    ENTRY_BYTES_MAX, PROPOSE_TIMEOUT, REGISTRAR_BACKOFF_FIRST, REGISTRAR_BATCH_BYTES_MAX, REGISTRAR_BATCH_MAX,
+    ENTRY_BYTES_MAX, PROPOSE_TIMEOUT, REGISTRAR_BACKOFF, REGISTRAR_BATCH_BYTES_MAX, REGISTRAR_BATCH_MAX,
 };
 use crate::base::wire::ValueBytes;
 use crate::shard::commits::Drafts;
@@ -30,6 +31,9 @@ use crate::shard::types::change::ChangeError;
 use crate::state::manifest::{Operation, Outcome, Refusal};
 use crate::store::records::{Sent, decode_change};
 use crate::uring::{Core, Errno, Priority, timeout};
+
+/// Back-off between two attempts at a proposal whose outcome is unknown.
+const PROPOSAL_BACKOFF: Backoff = Backoff::new(Nanos::from_millis(50), Nanos::SECOND);
 
 /// Reason for a change whose session has ended before the node has heard the outcome.
 const OUTCOME_LOST: &str = "it may have been applied, and the shard no longer knows; look at the path first";
@@ -104,7 +108,7 @@ impl Registrar {
         }
         self.replica.spawn(Priority::Urgent, Rc::clone(&self).prepare_forever());
         let mut most = REGISTRAR_BATCH_MAX;
-        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let mut backoff = REGISTRAR_BACKOFF;
         loop {
             let next =
                 || self.replica.is_stopped().then_some(None).or_else(|| self.next_batch(most).map(Some));
@@ -121,14 +125,14 @@ impl Registrar {
                 BatchOutcome::Refused => most = (most / 2).max(1),
                 BatchOutcome::Again(why) => {
                     self.failed(why);
-                    if !self.rest(&mut rest).await {
+                    if self.replica.stops_within(backoff.next_delay()).await {
                         return;
                     }
                     continue;
                 }
                 BatchOutcome::Stopped => return,
             }
-            rest = REGISTRAR_BACKOFF_FIRST;
+            backoff.reset();
         }
     }
 
@@ -271,10 +275,10 @@ impl Registrar {
 
     /// Writes to the queue's file until the disk takes it. Returns false if the shard stops first.
     async fn record(&self, write: impl AsyncFn() -> Result<(), Errno>) -> bool {
-        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let mut backoff = REGISTRAR_BACKOFF;
         while let Err(errno) = write().await {
             self.failed(format!("the queue's file cannot be written: {errno}"));
-            if !self.rest(&mut rest).await {
+            if self.replica.stops_within(backoff.next_delay()).await {
                 return false;
             }
         }
@@ -283,7 +287,7 @@ impl Registrar {
 
     /// Sends the same bytes until their outcome is known. Returns `None` if the shard stops first.
     async fn propose_until_known(&self, bytes: &ValueBytes) -> Option<Answered> {
-        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let mut backoff = PROPOSAL_BACKOFF;
         let mut is_first = true;
         loop {
             let until = Core::current().now().plus(PROPOSE_TIMEOUT);
@@ -294,8 +298,8 @@ impl Registrar {
                 Err(ChangeError::Stopped) => return None,
                 Err(error) => self.failed(why(&error)),
             }
-            (rest.0, is_first) = (rest.0.min(Nanos::from_secs(1).0), false);
-            if !self.rest(&mut rest).await {
+            is_first = false;
+            if self.replica.stops_within(backoff.next_delay()).await {
                 return None;
             }
         }

@@ -14,8 +14,8 @@ use super::state::{Item, Registrar};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Digest, LogIndex, Nanos, NodeId, SessionId, UnixNanos};
 use crate::base::limits::{
-    BACKOFF_MAX, FETCH_ATTEMPTS_MAX, QUEUE_WAITERS_MAX, REFUSAL_BYTES_MAX, REGISTRAR_BACKOFF_FIRST,
-    REGISTRAR_BATCH_MAX, REGISTRAR_DIGESTS_MAX, REGISTRAR_READY_MAX,
+    FETCH_ATTEMPTS_MAX, QUEUE_WAITERS_MAX, REFUSAL_BYTES_MAX, REGISTRAR_BACKOFF, REGISTRAR_BATCH_MAX,
+    REGISTRAR_DIGESTS_MAX, REGISTRAR_READY_MAX,
 };
 use crate::shard::commits::{FileError, FileSource, Patience, check_path};
 use crate::shard::types::change::Durability;
@@ -214,7 +214,7 @@ impl Registrar {
             }
         };
         let path = asked.path().to_owned();
-        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let mut backoff = REGISTRAR_BACKOFF;
         let mut attempts = 0;
         while !self.queue.is_refused(number) {
             let mut drafts = Vec::new();
@@ -232,18 +232,11 @@ impl Registrar {
                 break;
             }
             self.failed(format!("{path:?} cannot be read: {error}"));
-            if !self.rest(&mut rest).await {
+            if self.replica.stops_within(backoff.next_delay()).await {
                 return None;
             }
         }
         item(path, None, Vec::new())
-    }
-
-    /// Pauses, longer each time. Returns false if the shard stops first.
-    pub(super) async fn rest(&self, rest: &mut Nanos) -> bool {
-        let is_over = !self.replica.stops_within(*rest).await;
-        rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
-        is_over
     }
 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::state::Replication;
 use crate::base::config::Work;
 use crate::base::ids::{Nanos, SegmentId};
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::base::limits::BACKOFF;
 use crate::shard::growing::{Grown, GrownCopy, Landing};
 use crate::shard::replica::segment_want;
 use crate::state::manifest::Entry;
@@ -92,7 +92,7 @@ impl Replication {
     /// register it next. The segment is fetched if no file exists at all, or beside such a file if other nodes have it.
     async fn pin_own(self: Rc<Self>, entry: Rc<Entry>, want: SegmentWant) {
         let id = want.id;
-        let mut rest = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         let is_listed = || self.replica.manifest().entry(&id).is_some();
         let pinned = loop {
             match self.replica.store.registration.pin(&want).await {
@@ -127,7 +127,7 @@ impl Replication {
                 // The log had the content, and has been purged since. Or the engine has replaced the file, and this
                 // node has no pin any more: the shard was away, or a recovery has dropped the update. Or a block is
                 // bad.
-                Err(error) if rest > OTHERS_AFTER && self.is_better_fetched(&entry, &error) => {
+                Err(error) if backoff.delay() > OTHERS_AFTER && self.is_better_fetched(&entry, &error) => {
                     self.replica.store.lander.expect_engine_file(id);
                     tracing::warn!(
                         %error, shard = %self.replica.id, segment = %id,
@@ -147,10 +147,9 @@ impl Replication {
             }
             let gone =
                 self.replica.changed.until(|| (!is_listed() || self.replica.is_stopped()).then_some(()));
-            if timeout(rest, gone).await.is_ok() {
+            if timeout(backoff.next_delay(), gone).await.is_ok() {
                 break false;
             }
-            rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
         };
         self.pinning.borrow_mut().remove(&id);
         self.replica.changed.notify();

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use super::state::Replication;
 use crate::base::ids::SegmentId;
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::base::limits::BACKOFF;
 use crate::store::segment::DiskError;
 use crate::uring::{release_freed_memory, yield_now};
 
@@ -90,13 +90,12 @@ impl Replication {
 
     /// Waits until the store knows the pins of earlier processes. Returns false if the shard stops first.
     pub(crate) async fn wait_for_pins(&self) -> bool {
-        let mut rest = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         while let Err(error) = self.replica.store.pins.list_pins().await {
             tracing::warn!(%error, shard = %self.replica.id, "the pins could not be listed yet");
-            if self.replica.stops_within(rest).await {
+            if self.replica.stops_within(backoff.next_delay()).await {
                 return false;
             }
-            rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
         }
         true
     }

@@ -11,8 +11,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use super::state::Replication;
 use crate::base::config::Work;
 use crate::base::digest::{Kernel, TreeHasher};
-use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId};
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
+use crate::base::ids::{Digest, LogIndex, SegmentId};
+use crate::base::limits::{BACKOFF, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::net::transfer::{Failure, Fetched};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::shard::replica::segment_want;
@@ -68,7 +68,7 @@ impl Replication {
     }
 
     pub(super) async fn land_from_log_forever(self: Rc<Self>) {
-        let mut rest = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         let spare = Core::current().spare_descriptors().clone();
         while !self.replica.is_stopped() {
             let due = self.inline_due.until(|| {
@@ -86,12 +86,11 @@ impl Replication {
                 continue;
             }
             if self.land_rounds(ids).await {
-                rest = BACKOFF_FIRST;
+                backoff.reset();
                 continue;
             }
             // The disk is full, which holds for all files.
-            sleep(rest).await;
-            rest = Nanos(rest.0.saturating_mul(2)).min(BACKOFF_MAX);
+            sleep(backoff.next_delay()).await;
         }
     }
 

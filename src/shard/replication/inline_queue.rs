@@ -5,8 +5,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::BACKOFF;
 use crate::base::limits::FETCH_ATTEMPTS_MAX;
-use crate::net::transfer::back_off;
 
 /// Segments whose content is in the log, and that have not landed yet.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl InlineQueue {
     /// Counts a failure of a segment, which rests longer after each.
     pub(super) fn fail(&mut self, id: SegmentId, now: Nanos) {
         let failures = self.failed.get(&id).map_or(0, |(failures, _)| *failures);
-        self.rest(id, failures.saturating_add(1), now.plus(back_off(failures)));
+        self.rest(id, failures.saturating_add(1), now.plus(BACKOFF.nth_delay(failures)));
     }
 
     /// Returns at most `most` segments that are due. Segments without a failure come first, and leave a quarter of the

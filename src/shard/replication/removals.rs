@@ -10,7 +10,7 @@ use super::state::{Removal, Replication, ReplicationEvent};
 use crate::base::broken::{self, Broken};
 use crate::base::buckets::{BUCKET_RECORDS, bucket_of, is_bucket_state};
 use crate::base::ids::{Nanos, SegmentId};
-use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, PAGE_ENTRIES_MAX};
+use crate::base::limits::{BACKOFF, PAGE_ENTRIES_MAX};
 use crate::state::manifest::Entry;
 use crate::store::segment::{CUTS_FOLDER, Past, TrashCause};
 use crate::uring::{Core, Permit, Priority, deadline, yield_now};
@@ -28,7 +28,7 @@ impl Replication {
         if self.removals.all.borrow_mut().insert(id) {
             let is_early = broken::is(Broken::ObjectSourceDropped);
             let grace = if is_early { Nanos(0) } else { self.options.delete_grace };
-            self.wait_to_remove(Removal { id, rest: BACKOFF_FIRST, is_offered: false }, grace);
+            self.wait_to_remove(Removal { id, failures: 0, is_offered: false }, grace);
         }
     }
 
@@ -122,7 +122,7 @@ impl Replication {
         let removals = &self.removals;
         let next = || removals.free.borrow_mut().pop_front().filter(|_| !self.replica.is_stopped());
         while let Some(mut removal) = next() {
-            let Removal { id, rest, .. } = removal;
+            let Removal { id, failures, .. } = removal;
             // A reader or an object may have come while the segment waited for a worker.
             if !self.is_free(&mut removal) {
                 self.wait_to_remove(removal, LOOK);
@@ -138,7 +138,8 @@ impl Replication {
                     %error, shard = %self.replica.id, segment = %id,
                     "a deleted segment could not be removed yet"
                 );
-                self.wait_to_remove(Removal { rest: BACKOFF_MAX.min(rest.plus(rest)), ..removal }, rest);
+                removal.failures = failures.saturating_add(1);
+                self.wait_to_remove(removal, BACKOFF.nth_delay(failures));
             } else {
                 removals.all.borrow_mut().remove(&id);
             }

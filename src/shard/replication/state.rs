@@ -125,8 +125,8 @@ pub(crate) struct Removals {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Removal {
     pub(super) id: SegmentId,
-    /// Pause after its next failure.
-    pub(super) rest: Nanos,
+    /// Number of its attempts that have failed.
+    pub(super) failures: u32,
     /// Whether the segment was offered as a donor. That happens once, so a release of the donors lasts.
     pub(super) is_offered: bool,
 }

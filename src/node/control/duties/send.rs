@@ -1,5 +1,6 @@
 //! Sends requests of this node's engine to the engines of other nodes.
 
+use crate::base::backoff::Backoff;
 use crate::base::ids::{Nanos, NodeId};
 use crate::node::control::question::{CAPABILITIES, Question, report_of};
 use crate::node::state::control::Control;
@@ -8,10 +9,8 @@ use crate::shard::types::duties::SendError;
 use crate::state::cluster::Capability;
 use crate::uring::{Core, sleep};
 
-/// Pause before the second attempt. It doubles with each further one.
-const FIRST_PAUSE: Nanos = Nanos::from_millis(20);
-/// Longest pause between two attempts.
-const PAUSE_MAX: Nanos = Nanos::from_millis(500);
+/// Back-off between two attempts.
+const BACKOFF: Backoff = Backoff::new(Nanos::from_millis(20), Nanos::from_millis(500));
 
 /// Sends a request to the first of these nodes whose engine takes it, and returns the answer. A node that may have done
 /// the work is not followed by another one, except for queries, which change nothing.
@@ -25,12 +24,11 @@ pub(crate) async fn send(
     let until = Core::current().now().plus(within);
     let number = CAPABILITIES.iter().position(|one| *one == work).unwrap_or_default();
     let question = Question::Request { work: number as u8, bytes }.encode();
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = BACKOFF;
     let mut why = "there is no such node".to_owned();
     for (attempt, to) in targets.into_iter().enumerate() {
         if attempt > 0 {
-            sleep(pause).await;
-            pause = Nanos(pause.0 * 2).min(PAUSE_MAX);
+            sleep(backoff.next_delay()).await;
         }
         let left = until.since(Core::current().now());
         if left == Nanos(0) {
