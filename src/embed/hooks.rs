@@ -1,13 +1,14 @@
 //! Calls a function of the engine for every event of the cluster. A call that fails is repeated.
 
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fmt, thread};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
+use crate::base::backoff::Backoff;
+use crate::base::job::{Job, JobSignal};
 use crate::base::log_target;
 use crate::handles::engine::Engine;
 use crate::node::state::request::ask_control;
@@ -16,10 +17,8 @@ use crate::shard::types::reply::Reply;
 
 /// Largest number of calls for one event.
 const ATTEMPTS_MAX: u32 = 16;
-/// Pause before the first repetition. It doubles up to `PAUSE_MAX`.
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
-/// Longest pause between two calls for one event.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Back-off between two calls for one event.
+const BACKOFF: Backoff<Duration> = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 
 /// Counters of a hook.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -39,12 +38,10 @@ pub struct HookStats {
 
 /// Thread that calls a hook. Dropping the value ends the calls after the present one.
 #[must_use = "dropping the value ends the calls"]
-pub struct HookRunner(Arc<Shared>);
-
-#[derive(Default)]
-struct Shared {
-    stats: Mutex<HookStats>,
-    is_over: AtomicBool,
+pub struct HookRunner {
+    stats: Arc<Mutex<HookStats>>,
+    /// The job is detached, because the hook may wait for the thread that drops this value.
+    signal: JobSignal,
 }
 
 impl Engine {
@@ -58,21 +55,21 @@ impl Engine {
         &self,
         mut hook: impl FnMut(&ClusterEvent) -> Result<(), String> + Send + 'static,
     ) -> std::io::Result<HookRunner> {
-        let shared = Arc::<Shared>::default();
+        let stats = Arc::<Mutex<HookStats>>::default();
         let core = self.first_core().clone();
-        let theirs = Arc::clone(&shared);
-        thread::Builder::new().name("ringway-hook".to_owned()).spawn(move || {
+        let theirs = Arc::clone(&stats);
+        let job = Job::spawn("ringway-hook", move |signal| {
             let mut after = 0;
-            while !theirs.is_over() {
+            loop {
                 let next: Reply<(u64, ClusterEvent)> =
                     ask_control(&core, async move |control| Ok(control.duties.event_after(after).await));
-                let Ok((number, event)) = next.wait() else { return };
+                let Some(Ok((number, event))) = signal.wait(next) else { return };
                 theirs.lock().missed += number - after - 1;
                 after = number;
-                theirs.deliver(&event, &mut hook);
+                deliver(&event, &mut hook, &theirs, signal);
             }
         })?;
-        Ok(HookRunner(shared))
+        Ok(HookRunner { stats, signal: job.detach() })
     }
 }
 
@@ -80,50 +77,41 @@ impl HookRunner {
     /// Returns the counters of the hook.
     #[must_use]
     pub fn stats(&self) -> HookStats {
-        self.0.lock().clone()
+        self.stats.lock().clone()
     }
 }
 
 impl Drop for HookRunner {
     fn drop(&mut self) {
-        self.0.is_over.store(true, Ordering::Relaxed);
+        self.signal.stop();
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, HookStats> {
-        self.stats.lock()
-    }
-
-    fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Relaxed)
-    }
-
-    /// Calls the hook until it accepts the event.
-    fn deliver(&self, event: &ClusterEvent, hook: &mut impl FnMut(&ClusterEvent) -> Result<(), String>) {
-        let mut pause = PAUSE_FIRST;
-        for attempt in 1..=ATTEMPTS_MAX {
-            let done = catch_unwind(AssertUnwindSafe(|| hook(event)));
-            let done = done.unwrap_or_else(|_| Err("the hook has panicked".to_owned()));
-            let mut stats = self.lock();
-            stats.last_error = done.err();
-            let Some(error) = stats.last_error.clone() else {
-                stats.delivered += 1;
-                return;
-            };
-            stats.failures += 1;
-            tracing::warn!(
-                target: log_target::ENGINE, ?event, attempt, %error, "a hook of the engine has failed"
-            );
-            if attempt == ATTEMPTS_MAX {
-                stats.given_up += 1;
-            }
-            drop(stats);
-            if self.is_over() || attempt == ATTEMPTS_MAX {
-                return;
-            }
-            thread::sleep(pause);
-            pause = PAUSE_MAX.min(pause * 2);
+/// Calls the hook until it accepts the event.
+fn deliver(
+    event: &ClusterEvent,
+    hook: &mut impl FnMut(&ClusterEvent) -> Result<(), String>,
+    stats: &Mutex<HookStats>,
+    signal: &JobSignal,
+) {
+    let mut backoff = BACKOFF;
+    for attempt in 1..=ATTEMPTS_MAX {
+        let done = catch_unwind(AssertUnwindSafe(|| hook(event)));
+        let done = done.unwrap_or_else(|_| Err("the hook has panicked".to_owned()));
+        let mut stats = stats.lock();
+        stats.last_error = done.err();
+        let Some(error) = stats.last_error.clone() else {
+            stats.delivered += 1;
+            return;
+        };
+        stats.failures += 1;
+        tracing::warn!(target: log_target::ENGINE, ?event, attempt, %error, "a hook of the engine has failed");
+        if attempt == ATTEMPTS_MAX {
+            stats.given_up += 1;
+        }
+        drop(stats);
+        if attempt == ATTEMPTS_MAX || !signal.sleep(backoff.next_delay()) {
+            return;
         }
     }
 }
@@ -141,10 +129,10 @@ mod tests {
 
     #[test]
     fn a_hook_that_fails_or_panics_is_called_again_and_the_failures_are_counted() {
-        let shared = Shared::default();
+        let stats = Mutex::default();
         let event = ClusterEvent::Joined(NodeId(4));
         let mut calls = 0;
-        shared.deliver(&event, &mut |got| {
+        let mut hook = |got: &ClusterEvent| {
             assert_eq!(*got, event);
             calls += 1;
             match calls {
@@ -152,8 +140,9 @@ mod tests {
                 2 => panic!("on purpose"),
                 _ => Ok(()),
             }
-        });
-        let stats = shared.lock().clone();
+        };
+        deliver(&event, &mut hook, &stats, &JobSignal::default());
+        let stats = stats.into_inner();
         assert_eq!((calls, stats.delivered, stats.failures, stats.given_up), (3, 1, 2, 0));
         assert_eq!(stats.last_error, None);
     }

@@ -3,24 +3,24 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use crate::base::backoff::Backoff;
 use crate::base::ids::{NodeId, ShardId};
+use crate::base::job::Job;
 use crate::base::log_target;
 use crate::shard::types::health::OwnData;
 use crate::state::health_rules::{VersionOrder, VersionVector};
 
-/// Pause after a failure. It doubles with each further one from the same node.
-const PAUSE_FIRST: Duration = Duration::from_millis(500);
-/// Longest pause after a failure.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Interval at which the thread looks whether the engine still needs it.
-const LOOK: Duration = Duration::from_secs(1);
+/// Back-off after the failures of one node.
+const BACKOFF: Backoff<Duration> = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
+/// Interval at which the job checks whether a retry is due, and whether the engine still needs it.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reason why the engine could not fetch or merge its data.
 pub type DataError = Box<dyn Error + Send + Sync>;
@@ -111,8 +111,8 @@ impl SyncManager {
         let changed = Condvar::new();
         let shared = Arc::new(Shared { data: Box::new(data), state, changed });
         let weak = Arc::downgrade(&shared);
-        let thread = thread::Builder::new().name("ringway-data".to_owned()).spawn(move || work(&weak));
-        drop(thread.expect("the system starts threads"));
+        // A core may drop the last handle, and must not wait for a fetch.
+        Job::spawn("ringway-data", move |_| work(&weak)).expect("the system starts threads").detach();
         Self(shared)
     }
 
@@ -231,8 +231,8 @@ impl Shared {
                 );
                 (status.failed, status.last_error) = (status.failed + 1, Some(why));
                 let (count, at) = state.failures.entry((shard, from)).or_insert((0, Instant::now()));
-                *at = Instant::now() + (PAUSE_FIRST * 2_u32.saturating_pow(*count)).min(PAUSE_MAX);
-                *count = (*count + 1).min(16);
+                *at = Instant::now() + BACKOFF.nth_delay(*count);
+                *count = count.saturating_add(1);
             }
         }
         drop(state);
@@ -249,7 +249,7 @@ fn work(shared: &Weak<Shared>) {
                 drop(state);
                 shared.note(shard, from, shared.synchronise(shard, from));
             }
-            None => _ = shared.changed.wait_for(&mut state, LOOK),
+            None => _ = shared.changed.wait_for(&mut state, POLL_INTERVAL),
         }
     }
 }

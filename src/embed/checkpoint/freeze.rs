@@ -5,13 +5,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::active::{ActiveFiles, Frozen};
 use super::make::Checkpointed;
+use crate::base::job::Job;
 use crate::base::log_target;
 use crate::base::stats::CheckpointStats;
 use crate::shard::types::checkpoint::CheckpointError;
@@ -76,8 +76,7 @@ impl Freeze {
             state.phase = Phase::Freezing(begun);
         }
         let watched = Arc::clone(self);
-        let watcher = thread::Builder::new().name("ringway-lease".to_owned());
-        if let Err(error) = watcher.spawn(move || watched.watch(begun)) {
+        if let Err(error) = Job::spawn("ringway-lease", move |_| watched.watch(begun)).map(Job::detach) {
             self.lock().phase = Phase::Thawed;
             return Err(Over(Some(freeze_error(format!("it cannot be watched: {error}")))));
         }
@@ -212,6 +211,7 @@ fn freeze_error(why: String) -> CheckpointError {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
+    use std::thread;
 
     use super::*;
     use crate::shard::types::reply::reply;

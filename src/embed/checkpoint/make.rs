@@ -5,13 +5,13 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::thread;
 use std::time::Duration;
 
 use super::active::ActiveFiles;
 use super::capture::Capture;
 use super::freeze::{Freeze, Over};
 use crate::base::ids::Nanos;
+use crate::base::job::Job;
 use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::Shard;
 use crate::node::calls::change::{admit_capture, admit_change, spawn_change};
@@ -98,14 +98,13 @@ impl ShardAdmin<'_> {
         let freeze = Freeze::new(hooks, Duration::from_nanos(lease.into().0), replier);
         let held = Arc::clone(&freeze);
         let shard = self.shard.clone();
-        let holder = thread::Builder::new().name("ringway-checkpoint".to_owned());
-        let spawned = holder.spawn(move || {
+        let spawned = Job::spawn("ringway-checkpoint", move |_| {
             let holder = Holder(held);
             if let Some(done) = work(&shard, &holder.0, options) {
                 holder.0.answer(done);
             }
         });
-        if let Err(error) = spawned {
+        if let Err(error) = spawned.map(Job::detach) {
             let why = format!("there is no thread for it: {error}");
             freeze.answer(Err(CheckpointError::Freeze { why }));
         }
