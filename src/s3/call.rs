@@ -11,10 +11,13 @@ use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
 use super::attempt::INVOCATION;
+use super::figures::Counters;
 use super::grant::Grant;
+use super::in_progress::Requests;
 use super::keyring::Keyring;
-use super::novelties::note_ignored;
+use super::novelties::Novelties;
 use super::payload;
+use super::piece_size::Bodies;
 use super::readiness::Readiness;
 use super::relay::{Peers, REQUEST, Relayed};
 use super::rules::{Key, Rules};
@@ -45,6 +48,11 @@ pub(super) struct Service {
     pub(super) peers: Peers,
     pub(super) keyring: Arc<Keyring>,
     pub(super) audiences: Audiences,
+    pub(super) counters: Counters,
+    pub(super) in_progress: Requests,
+    pub(super) bodies: Bodies,
+    pub(super) refusals: Novelties,
+    ignored: Novelties,
     rules: RwLock<Arc<Rules>>,
     shards: OnceLock<Vec<ShardId>>,
     untold: Semaphore,
@@ -81,6 +89,11 @@ impl Service {
             engine,
             readiness,
             audiences: Audiences::default(),
+            counters: Counters::new(),
+            in_progress: Requests::default(),
+            bodies: Bodies::default(),
+            refusals: Novelties::of("refusals"),
+            ignored: Novelties::of("unknown headers and parameters"),
             rules: RwLock::new(Arc::new(rules)),
             shards: OnceLock::new(),
             untold: Semaphore::new(UNTOLD_MAX),
@@ -163,7 +176,7 @@ impl Call {
         let original = (!head.query.is_empty()).then(|| head.headers.clone());
         head.drop_empty_checksum();
         head.lift_parameters()?;
-        let operation = operation_of(&head, &key)?;
+        let operation = operation_of(&head, &key, &service.ignored)?;
         let given = relayed.as_ref().map(|(_, name)| name.clone());
         let given = given.or_else(|| head.header(INVOCATION).map(|id| digest_of(&[&key.id, id])));
         let may_be_repeated = given.is_some();
@@ -229,13 +242,15 @@ pub(super) fn digest_of(texts: &[&str]) -> String {
 }
 
 /// Returns the operation of a signed request, unless its success would be a false promise.
-fn operation_of(head: &Head, key: &Key) -> Result<Operation> {
+fn operation_of(head: &Head, key: &Key, ignored: &Novelties) -> Result<Operation> {
     let operation = Operation::of(head)?;
     operation.check(head)?;
     for name in headers::check(operation, head)? {
-        note_ignored("header", name, operation, &key.id);
+        ignored.note_ignored("header", name, operation, &key.id);
     }
-    operation.unknown_parameters(head).for_each(|name| note_ignored("parameter", name, operation, &key.id));
+    operation
+        .unknown_parameters(head)
+        .for_each(|name| ignored.note_ignored("parameter", name, operation, &key.id));
     Ok(operation)
 }
 

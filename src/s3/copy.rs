@@ -73,7 +73,7 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
         Box::pin(change.check_early()).await?;
         let Content { metadata, bytes, body } = source.open().await?;
         let (kept, received) = Payload::of_node(body, Some(bytes), false, algorithm)
-            .keep(shard, &quota)
+            .keep(call, shard, &quota)
             .await
             .map_err(unread)?;
         let metadata = described(Metadata { checksum: received.checksum.or(metadata.checksum), ..metadata });

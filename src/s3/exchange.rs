@@ -11,7 +11,6 @@ use tokio::task::spawn_blocking;
 
 use super::answer::{Answer, With, empty, refusal};
 use super::call::{Call, Service};
-use super::in_progress::InProgress;
 use super::long_answer::EarlyHead;
 use super::places::Place;
 use super::record::Record;
@@ -52,13 +51,15 @@ impl Exchange {
         let lacks_continue =
             request.headers().contains_key("expect") && request.body().is_end_stream() && !record.is_relayed;
         let done = Box::pin(self.perform(request, &mut record, early)).await;
-        record.end(&done);
+        record.end(&self.service, &done);
         let answer = done.unwrap_or_else(|error| match record.is_relayed {
             true => relay::with_error(refusal(&error, &record.id), &error),
             false => refusal(&record.locate(error), &record.id),
         });
         // A client without a key keeps no place. That of a stopping node connects again, through its balancer.
-        let closes = record.admitted.is_none() || (self.service.readiness.is_stopping)() || lacks_continue;
+        let closes = record.admitted.is_none()
+            || (self.service.readiness.is_stopping)(&self.service.engine)
+            || lacks_continue;
         let answer = if closes { answer.with("connection", "close") } else { answer };
         spelled(answer.with("x-amz-request-id", record.id))
     }
@@ -79,7 +80,7 @@ impl Exchange {
         record.read(&head, |id| service.rules().keys.named(id).is_some() || service.keyring.has(id));
         let (call, body) = Call::admit(service, head, body, &record.id, &self.sender).await?;
         record.admitted = Some(call.operation);
-        let request = InProgress::begin();
+        let request = self.service.in_progress.begin();
         let answered = route::answer(&call, body, early).await;
         let mut answer = answered.map_err(|error| call.grant.explain(self.sender.explain(error)))?;
         // A write that has committed keeps its answer.

@@ -5,14 +5,14 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::call::Service;
-use super::in_progress::oldest_moving;
 use super::rules::{Rules, Settings};
 use super::wire::error::Code;
 use super::wire::operation::Operation;
+use crate::handles::engine::Engine;
 use crate::shard::types::health::ShardHealth;
 use crate::shard::types::status_counters::HistogramStatus;
 use crate::state::cluster::AccessKeys;
@@ -21,8 +21,6 @@ use crate::state::cluster::AccessKeys;
 const BOUNDS: [u64; 9] = [500, 2_000, 8_000, 32_000, 125_000, 500_000, 2_000_000, 8_000_000, 32_000_000];
 /// Age from which a request is no short one, which the last seconds of a stop would finish.
 const LONG_REQUEST: Duration = Duration::from_secs(2);
-
-static STATE: Mutex<State> = Mutex::new(State { service: Weak::new(), counts: BTreeMap::new() });
 
 /// Endpoint of a node.
 #[derive(Serialize, Deserialize, Clone)]
@@ -70,10 +68,12 @@ pub(crate) struct ErrorCount {
     pub count: u64,
 }
 
-struct State {
-    service: Weak<Service>,
-    counts: BTreeMap<Option<Operation>, Counts>,
-}
+/// Service that a node runs. The reference is weak, because the service holds the node.
+#[derive(Default)]
+struct Running(Mutex<Weak<Service>>);
+
+/// Counts of one endpoint, by operation.
+pub(super) struct Counters(Mutex<BTreeMap<Option<Operation>, Counts>>);
 
 #[derive(Default)]
 struct Counts {
@@ -82,30 +82,34 @@ struct Counts {
     micros: u64,
 }
 
-pub(super) fn follow(service: &Arc<Service>) {
-    let mut state = lock();
-    state.service = Arc::downgrade(service);
-    // A rate needs a sample from before the first request.
-    for operation in [Operation::GetObject, Operation::PutObject] {
-        state.counts.entry(Some(operation)).or_default();
+impl Counters {
+    pub(super) fn new() -> Self {
+        // A rate needs a sample from before the first request.
+        let first = [Operation::GetObject, Operation::PutObject].map(|one| (Some(one), Counts::default()));
+        Self(Mutex::new(first.into()))
+    }
+
+    /// Counts a request. It has no operation if it was refused before that was known.
+    pub(super) fn note(&self, operation: Option<Operation>, error: Option<Code>, time: Duration) {
+        let mut all = self.0.lock();
+        let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let counts = all.entry(operation).or_default();
+        counts.times[BOUNDS.partition_point(|bound| *bound < micros)] += 1;
+        counts.micros = counts.micros.saturating_add(micros);
+        error.into_iter().for_each(|code| *counts.errors.entry(code).or_default() += 1);
     }
 }
 
-/// Counts a request. It has no operation if it was refused before that was known.
-pub(super) fn note(operation: Option<Operation>, error: Option<Code>, time: Duration) {
-    let mut state = lock();
-    let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-    let counts = state.counts.entry(operation).or_default();
-    counts.times[BOUNDS.partition_point(|bound| *bound < micros)] += 1;
-    counts.micros = counts.micros.saturating_add(micros);
-    error.into_iter().for_each(|code| *counts.errors.entry(code).or_default() += 1);
+/// Makes a service the endpoint of its node, for as long as it exists.
+pub(super) fn register(service: &Arc<Service>) {
+    *service.engine.local::<Running>().0.lock() = Arc::downgrade(service);
 }
 
 /// Returns the status of the endpoint, if the node has one.
-pub fn status(shards: &[ShardHealth]) -> Option<S3Status> {
-    let state = lock();
-    let service = state.service.upgrade()?;
-    let operations = state.counts.iter().map(|(one, counts)| counts.status(*one));
+pub fn status(engine: &Engine, shards: &[ShardHealth]) -> Option<S3Status> {
+    let service = service_of(engine)?;
+    let all = service.counters.0.lock();
+    let operations = all.iter().map(|(one, counts)| counts.status(*one));
     Some(S3Status {
         url: service.rules().settings.url.clone(),
         uploads: shards.iter().map(|shard| shard.uploads).sum(),
@@ -115,31 +119,32 @@ pub fn status(shards: &[ShardHealth]) -> Option<S3Status> {
 }
 
 /// Returns the settings of the endpoint, if the node has one.
-pub fn settings() -> Option<Settings> {
-    Some(rules()?.settings.clone())
+pub fn settings(engine: &Engine) -> Option<Settings> {
+    Some(rules(engine)?.settings.clone())
 }
 
 /// Returns the rules of the endpoint, if the node has one.
-pub fn rules() -> Option<Arc<Rules>> {
-    Some(lock().service.upgrade()?.rules())
+pub fn rules(engine: &Engine) -> Option<Arc<Rules>> {
+    Some(service_of(engine)?.rules())
 }
 
 /// Returns the keys of the cluster that the endpoint uses, if it knows them.
-pub(crate) fn cluster_keys() -> Option<AccessKeys> {
-    lock().service.upgrade()?.keyring.known()
+pub(crate) fn cluster_keys(engine: &Engine) -> Option<AccessKeys> {
+    service_of(engine)?.keyring.known()
 }
 
 /// Lets the endpoint use confirmed keys of the cluster from now on, if the node has one. Blocks until no removed key
 /// has a commit under way, and returns false if the time runs out first.
-pub(crate) fn take_cluster_keys(keys: AccessKeys, within: Duration) -> bool {
-    let Some(service) = lock().service.upgrade() else { return true };
+pub(crate) fn take_cluster_keys(engine: &Engine, keys: AccessKeys, within: Duration) -> bool {
+    let Some(service) = service_of(engine) else { return true };
     service.keyring.in_force.take(keys);
     service.keyring.in_force.settle(within)
 }
 
 /// Returns the work of the endpoint. A node without one has none.
-pub fn work() -> S3Work {
-    let oldest_request_millis = oldest_moving().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+pub fn work(engine: &Engine) -> S3Work {
+    let oldest = service_of(engine).and_then(|service| service.in_progress.oldest_moving());
+    let oldest_request_millis = oldest.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
     S3Work { oldest_request_millis, uploads: Vec::new() }
 }
 
@@ -176,6 +181,6 @@ impl Counts {
     }
 }
 
-fn lock() -> MutexGuard<'static, State> {
-    STATE.lock()
+fn service_of(engine: &Engine) -> Option<Arc<Service>> {
+    engine.local::<Running>().0.lock().upgrade()
 }

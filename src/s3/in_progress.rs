@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Frame, SizeHint};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::answer::{Answer, Body};
 
@@ -16,12 +17,18 @@ use super::answer::{Answer, Body};
 /// client needs many seconds for.
 const MOVING: Duration = Duration::from_secs(20);
 
-static TABLE: Mutex<Table> = Mutex::new(Table { begun: 0, requests: BTreeMap::new() });
+/// Requests of one endpoint.
+#[derive(Default)]
+pub(super) struct Requests(Arc<Mutex<Table>>);
 
 /// Entry of one request, which ends when the value is dropped.
-pub(super) struct InProgress(u64);
+pub(super) struct InProgress {
+    table: Arc<Mutex<Table>>,
+    number: u64,
+}
 
 /// Requests in the order of their arrival. Each has the place of a connection, which limits their number.
+#[derive(Default)]
 struct Table {
     begun: u64,
     requests: BTreeMap<u64, Times>,
@@ -38,15 +45,23 @@ struct Followed {
     request: InProgress,
 }
 
-impl InProgress {
-    pub(super) fn begin() -> Self {
-        let mut table = lock();
+impl Requests {
+    pub(super) fn begin(&self) -> InProgress {
+        let mut table = self.0.lock();
         table.begun += 1;
         let number = table.begun;
         table.requests.insert(number, Times { began: Instant::now(), sent: None });
-        Self(number)
+        InProgress { table: Arc::clone(&self.0), number }
     }
 
+    /// Returns the age of the oldest request that moves.
+    pub(super) fn oldest_moving(&self) -> Option<Duration> {
+        let moves = |times: &&Times| times.sent.is_none_or(|sent| sent.elapsed() < MOVING);
+        self.0.lock().requests.values().find(moves).map(|times| times.began.elapsed())
+    }
+}
+
+impl InProgress {
     /// Keeps the entry until the body of this answer is sent.
     pub(super) fn until_sent(self, answer: Answer) -> Answer {
         self.note_piece();
@@ -54,13 +69,13 @@ impl InProgress {
     }
 
     fn note_piece(&self) {
-        lock().requests.entry(self.0).and_modify(|times| times.sent = Some(Instant::now()));
+        self.table.lock().requests.entry(self.number).and_modify(|times| times.sent = Some(Instant::now()));
     }
 }
 
 impl Drop for InProgress {
     fn drop(&mut self) {
-        lock().requests.remove(&self.0);
+        self.table.lock().requests.remove(&self.number);
     }
 }
 
@@ -83,14 +98,4 @@ impl hyper::body::Body for Followed {
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
     }
-}
-
-/// Returns the age of the oldest request that moves.
-pub(super) fn oldest_moving() -> Option<Duration> {
-    let moves = |times: &&Times| times.sent.is_none_or(|sent| sent.elapsed() < MOVING);
-    lock().requests.values().find(moves).map(|times| times.began.elapsed())
-}
-
-fn lock() -> MutexGuard<'static, Table> {
-    TABLE.lock()
 }

@@ -11,16 +11,13 @@ use super::wire::operation::Operation;
 const TEXTS_MAX: usize = 100;
 const CHARS_MAX: usize = 200;
 
-static IGNORED: Novelties = Novelties::of("unknown headers and parameters");
-pub(super) static REFUSALS: Novelties = Novelties::of("refusals");
-
 pub(super) struct Novelties {
     kind: &'static str,
     seen: Mutex<BTreeSet<String>>,
 }
 
 impl Novelties {
-    const fn of(kind: &'static str) -> Self {
+    pub(super) fn of(kind: &'static str) -> Self {
         Self { kind, seen: Mutex::new(BTreeSet::new()) }
     }
 
@@ -33,12 +30,12 @@ impl Novelties {
         }
         is_new
     }
-}
 
-/// Logs the name of an unknown header or parameter once. Its value may be a secret.
-pub(super) fn note_ignored(kind: &str, name: &str, operation: Operation, key: &str) {
-    if IGNORED.is_new(name) {
-        let name = format!("{name:.CHARS_MAX$}");
-        tracing::info!(target: REQUEST_LOG, name, key, "S3 ignores an unknown {kind} of {operation}");
+    /// Logs the name of an unknown header or parameter once. Its value may be a secret.
+    pub(super) fn note_ignored(&self, kind: &str, name: &str, operation: Operation, key: &str) {
+        if self.is_new(name) {
+            let name = format!("{name:.CHARS_MAX$}");
+            tracing::info!(target: REQUEST_LOG, name, key, "S3 ignores an unknown {kind} of {operation}");
+        }
     }
 }

@@ -98,11 +98,11 @@ pub(super) async fn receive(
 ) -> Result<(Kept, Received)> {
     let algorithm = summing.map(|(algorithm, _)| algorithm);
     if call.operation == Operation::UploadPart {
-        return Payload::of_request(call, body, algorithm)?.keep(shard, quota).await;
+        return Payload::of_request(call, body, algorithm)?.keep(call, shard, quota).await;
     }
     let Content { bytes, body, .. } = Source::of(call).await?.open().await?;
     Payload::of_node(body, Some(bytes), call.rules.settings.computes_md5, algorithm)
-        .keep(shard, quota)
+        .keep(call, shard, quota)
         .await
         .map_err(unread)
 }

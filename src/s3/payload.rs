@@ -177,21 +177,25 @@ impl Payload {
     }
 
     /// Keeps the content for a put on this shard, if the quota allows it. A known size is refused before any byte.
-    pub(super) async fn keep(self, shard: &Shard, quota: &Quota<'_>) -> Result<(Kept, Received)> {
+    pub(super) async fn keep(
+        self,
+        call: &Call,
+        shard: &Shard,
+        quota: &Quota<'_>,
+    ) -> Result<(Kept, Received)> {
         quota.check(self.given.bytes.unwrap_or_default()).await?;
-        let (kept, received) = self.keep_all(shard).await?;
+        let (kept, received) = self.keep_all(shard, &call.service.bodies.join()).await?;
         quota.check_again(received.bytes).await?;
         Ok((kept, received))
     }
 
-    async fn keep_all(mut self, shard: &Shard) -> Result<(Kept, Received)> {
-        let size = PieceSize::join();
+    async fn keep_all(mut self, shard: &Shard, size: &PieceSize<'_>) -> Result<(Kept, Received)> {
         let first = self.piece(|| size.at(0)).await?;
         if !self.has_more().await? {
             return Ok((Kept::InMemory(first), self.finish()?));
         }
         let stream = PutStream::begin(shard, self.given.bytes).await?;
-        self.stream_from(first, stream, &size).await
+        self.stream_from(first, stream, size).await
     }
 
     /// Sends the content to the holders. They make it durable only at its commit, after the checks of `finish`.
@@ -199,7 +203,7 @@ impl Payload {
         mut self,
         mut piece: Vec<u8>,
         stream: PutStream,
-        size: &PieceSize,
+        size: &PieceSize<'_>,
     ) -> Result<(Kept, Received)> {
         while !piece.is_empty() {
             let offset = self.bytes;

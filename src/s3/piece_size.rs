@@ -9,28 +9,31 @@ const ALL_BYTES_MAX: usize = 64 << 20;
 const PIECE_BYTES_MIN: usize = 64 << 10;
 const PIECE_BYTES_MAX: usize = 1 << 20;
 
-/// Number of bodies that the process reads now.
-static BODIES: AtomicUsize = AtomicUsize::new(0);
+/// Number of bodies that an endpoint reads now.
+#[derive(Default)]
+pub(super) struct Bodies(AtomicUsize);
 
 /// Share of one body in the memory for pieces.
-pub(super) struct PieceSize(());
+pub(super) struct PieceSize<'a>(&'a AtomicUsize);
 
-impl PieceSize {
-    pub(super) fn join() -> Self {
-        BODIES.fetch_add(1, Ordering::Relaxed);
-        Self(())
+impl Bodies {
+    pub(super) fn join(&self) -> PieceSize<'_> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        PieceSize(&self.0)
     }
+}
 
+impl PieceSize<'_> {
     /// Returns the size of the piece that begins at an offset. No piece crosses the end of a chunk.
     pub(super) fn at(&self, offset: u64) -> usize {
-        let share = ALL_BYTES_MAX / BODIES.load(Ordering::Relaxed).next_power_of_two();
+        let share = ALL_BYTES_MAX / self.0.load(Ordering::Relaxed).next_power_of_two();
         let bytes = share.clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX) as u64;
         (bytes - offset % bytes) as usize
     }
 }
 
-impl Drop for PieceSize {
+impl Drop for PieceSize<'_> {
     fn drop(&mut self) {
-        BODIES.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

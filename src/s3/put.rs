@@ -23,7 +23,7 @@ pub(super) async fn put(call: &Call, shard: &Shard, body: Body) -> Result<Answer
     let conditions = Conditions::of(head, "")?;
     let metadata = Metadata::of_request(head)?;
     let quota = Quota::of(shard, &head.bucket, &path).await?;
-    let (kept, received) = Payload::of_request(call, body, None)?.keep(shard, &quota).await?;
+    let (kept, received) = Payload::of_request(call, body, None)?.keep(call, shard, &quota).await?;
     let change = Change::new(call, shard, &path, &conditions, || describe(&content_of(&received), &metadata));
     let metadata = Metadata { etag: etag_of(call, &received), checksum: received.checksum, ..metadata };
     store(&change, &kept, &metadata).await?;

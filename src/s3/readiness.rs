@@ -1,4 +1,4 @@
-//! Questions of the endpoint to the process that runs it.
+//! Questions of the endpoint to the daemon of its node.
 
 use std::net::IpAddr;
 
@@ -7,8 +7,8 @@ use crate::handles::engine::Engine;
 /// Functions that tell whether clients should come to this node.
 #[derive(Clone, Copy)]
 pub struct Readiness {
-    /// Returns whether the process has begun to stop.
-    pub is_stopping: fn() -> bool,
+    /// Returns whether the node has begun to stop.
+    pub is_stopping: fn(&Engine) -> bool,
     /// Answers a probe from an address, or gives the reason why clients should stay away. It may block.
     pub probe: fn(&Engine, Option<IpAddr>) -> Result<(), String>,
 }

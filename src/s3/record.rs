@@ -6,12 +6,12 @@ use std::time::Instant;
 use hyper::{Method, Request, Uri};
 
 use super::answer::Answer;
-use super::novelties::REFUSALS;
+use super::call::Service;
+use super::relay;
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::operation::Operation;
 use super::wire::signature::named_key;
-use super::{figures, relay};
 
 /// Target of the lines for requests. The log takes them at any level, because they are few, or a setting asks.
 pub const REQUEST_LOG: &str = "ringway::s3_requests";
@@ -87,13 +87,13 @@ impl Record {
     }
 
     /// Counts and logs the outcome.
-    pub(super) fn end(&self, done: &Result<Answer>) {
+    pub(super) fn end(&self, service: &Service, done: &Result<Answer>) {
         let error = done.as_ref().err();
         let code = error.map(|error| error.code);
         if !self.is_relayed || self.admitted.is_none() {
-            figures::note(self.admitted, code, self.began.elapsed());
+            service.counters.note(self.admitted, code, self.began.elapsed());
         }
-        if self.is_logged || error.is_some_and(|error| self.is_news(error)) {
+        if self.is_logged || error.is_some_and(|error| self.is_news(service, error)) {
             tracing::info!(
                 target: REQUEST_LOG,
                 peer = %self.peer,
@@ -116,10 +116,10 @@ impl Record {
 
     /// Returns whether a refusal is the first that points to a lacking feature or to a proxy. Many clients hide the
     /// message. A wrong signature counts once for each key, because anyone can vary its message.
-    fn is_news(&self, error: &Error) -> bool {
+    fn is_news(&self, service: &Service, error: &Error) -> bool {
         let Some(key) = &self.asked.access_key else { return false };
-        error.code == Code::NotImplemented && REFUSALS.is_new(&error.message)
-            || error.code == Code::SignatureDoesNotMatch && REFUSALS.is_new(key)
+        error.code == Code::NotImplemented && service.refusals.is_new(&error.message)
+            || error.code == Code::SignatureDoesNotMatch && service.refusals.is_new(key)
     }
 
     /// Returns the path. The query of a presigned URL is a credential, also if a client has encoded its `?`.

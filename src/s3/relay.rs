@@ -180,7 +180,7 @@ impl Peers {
     /// Fails if this node stops, and another one can serve a download. Other nodes do not know of the stop, and their
     /// downloads would go on until it cuts the last ones off.
     pub(super) async fn admit_download(&self, shard: ShardId) -> Result<()> {
-        if (self.readiness.is_stopping)()
+        if (self.readiness.is_stopping)(&self.engine)
             && matches!(Box::pin(self.other_for(shard, Capability::Query)).await, Ok(Some(_)))
         {
             return Err(unavailable("the node with the shard stops"));

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
@@ -15,7 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -30,6 +30,7 @@ use super::readiness::Readiness;
 use super::rules::Rules;
 use super::sender::{Connection, Sender};
 use super::{figures, probes, tls};
+use crate::base::job::Job;
 use crate::handles::engine::Engine;
 use crate::handles::keys::ClusterKeys;
 use crate::s3::LOG_TARGET;
@@ -52,7 +53,7 @@ const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Running endpoint. Dropping it ends the requests in progress, after a short wait.
 pub struct Server {
-    runtime: Option<Runtime>,
+    _runtime: Job,
     accepting: JoinHandle<()>,
     probing: JoinHandle<()>,
     shared: Arc<Shared>,
@@ -63,6 +64,7 @@ struct Shared {
     service: Arc<Service>,
     places: Places,
     tls: watch::Sender<Option<TlsAcceptor>>,
+    tls_failures: tls::Failures,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -84,11 +86,7 @@ impl Server {
         }
         let most = THREADS_MAX.max(engine.config().cores.count.into());
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(most));
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(threads)
-            .thread_name("ringway-s3")
-            .enable_all()
-            .build()?;
+        let (job, runtime) = start_runtime(threads)?;
         let listen = rules.settings.listen;
         let entered = runtime.enter();
         let socket = if listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -99,11 +97,12 @@ impl Server {
         engine.tell_client_address(&rules.settings.url);
         ClusterKeys(engine).allow_plain_links(rules.settings.allows_plain);
         let service = Arc::new(Service::new(engine.clone(), rules, readiness));
-        figures::follow(&service);
+        figures::register(&service);
         let shared = Arc::new(Shared {
             service: Arc::clone(&service),
             places,
             tls: watch::Sender::new(tls::acceptor(&service.rules())),
+            tls_failures: tls::Failures::default(),
             is_stopping: watch::Sender::new(false),
         });
         runtime.spawn(Arc::clone(&service.keyring).follow());
@@ -111,7 +110,7 @@ impl Server {
         runtime.spawn(return_memory());
         let accepting = runtime.spawn(accept(listener, Arc::clone(&shared)));
         drop(entered);
-        Ok(Self { runtime: Some(runtime), accepting, probing, shared, address })
+        Ok(Self { _runtime: job, accepting, probing, shared, address })
     }
 
     /// Takes up changed keys, certificates and settings. The address stays.
@@ -153,8 +152,27 @@ impl Drop for Server {
         if let connections @ 1.. = self.shared.places.taken() {
             tracing::warn!(target: LOG_TARGET, connections, "the stop cuts connections of S3 off");
         }
-        self.runtime.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(STOP_TIME));
     }
+}
+
+/// Starts a runtime, and the job that owns it. Its shutdown blocks, which panics inside the runtime of an embedder.
+fn start_runtime(threads: usize) -> io::Result<(Job, Handle)> {
+    let (sender, started) = mpsc::sync_channel(1);
+    let job = Job::spawn("ringway-runtime", move |signal| {
+        let built = Builder::new_multi_thread()
+            .worker_threads(threads)
+            .thread_name("ringway-s3")
+            .enable_all()
+            .build();
+        let runtime = match built {
+            Ok(runtime) => runtime,
+            Err(error) => return drop(sender.send(Err(error))),
+        };
+        drop(sender.send(Ok(runtime.handle().clone())));
+        while signal.sleep(Duration::MAX) {}
+        runtime.shutdown_timeout(STOP_TIME);
+    })?;
+    Ok((job, started.recv().map_err(io::Error::other)??))
 }
 
 /// Function by which the allocator of the process gives the freed memory of the calling thread back.
@@ -206,7 +224,9 @@ impl Client {
         let acceptor = self.shared.tls.borrow().clone();
         let Some(acceptor) = acceptor else { return self.serve(stream).await };
         let stream = match select(acceptor.accept(stream), pin!(self.place.until_lost())).await {
-            Either::Left((done, _)) => done.inspect_err(|error| tls::log_failure(self.peer, error))?,
+            Either::Left((done, _)) => {
+                done.inspect_err(|error| tls::log_failure(&self.shared.tls_failures, self.peer, error))?
+            }
             Either::Right(_) => return Ok(()),
         };
         self.serve(stream).await

@@ -23,7 +23,8 @@ const LINES_MAX: u64 = 10;
 const PERIOD: Duration = Duration::from_secs(60);
 
 /// Beginning of the present period, and the number of its failed handshakes.
-static FAILURES: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
+#[derive(Default)]
+pub(super) struct Failures(Mutex<Option<(Instant, u64)>>);
 
 /// Certificates of the port. A client gets the first one that has the name that it asks for, or else the first one.
 #[derive(Debug)]
@@ -63,9 +64,9 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Logs a failed handshake. A connection that just ends is none, because load balancers check a port in that way.
-pub(super) fn log_failure(peer: SocketAddr, error: &io::Error) {
+pub(super) fn log_failure(failures: &Failures, peer: SocketAddr, error: &io::Error) {
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else { return };
-    let mut failures = FAILURES.lock();
+    let mut failures = failures.0.lock();
     let before = failures.take_if(|(began, _)| began.elapsed() >= PERIOD);
     let unlogged = before.and_then(|(_, count)| count.checked_sub(LINES_MAX));
     let (_, count) = failures.get_or_insert_with(|| (Instant::now(), 0));

@@ -113,7 +113,7 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     let mut changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
     let options = options(&args.durability, args.timeout_millis)?;
     let shard = shard_for(engine, args.shard, args.impatient)?;
-    if watch::is_watched(args.shard) {
+    if watch::is_watched(engine, args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
     } else if args.kind == "register" {
         watch::end_former_watch(engine, &shard).map_err(unavailable)?;

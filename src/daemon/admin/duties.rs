@@ -119,7 +119,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
             // A drained node gives its leases up, without which it may register nothing.
             if (node, drained) == (engine.config().node.0, Some(true))
-                && let Err(why) = watch::register_closed_files(watch::LEAVING_TIME)
+                && let Err(why) = watch::register_closed_files(engine, watch::LEAVING_TIME)
             {
                 tracing::warn!("the node is drained, although {why}");
             }

@@ -147,7 +147,9 @@ fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result
     let text = match path {
         "/v1/segments" => segments(engine, query)?,
         "/v1/status" => json(Figures::of(engine).map_err(unavailable)?),
-        "/v1/runs" => serde_json::to_string(&run_keeper::merge(parse(body)?)).expect("runs serialise"),
+        "/v1/runs" => {
+            serde_json::to_string(&run_keeper::merge(engine, parse(body)?)).expect("runs serialise")
+        }
         "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
         "/v1/view" => json(views.page(engine, parse(body)?)?),
         "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),

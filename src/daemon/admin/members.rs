@@ -32,7 +32,7 @@ pub struct RemovalReport {
 pub(super) fn wait_for_copies(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let args: CopiesBody = parse(body)?;
     if args.closed_files {
-        watch::register_closed_files(watch::LEAVING_TIME).map_err(|why| (424, why))?;
+        watch::register_closed_files(engine, watch::LEAVING_TIME).map_err(|why| (424, why))?;
         return Ok(json(RemovalReport { copies: None }));
     }
     answer(engine.admin().wait_for_copies(Nanos::from_millis(args.timeout_millis)).wait())
@@ -45,7 +45,7 @@ pub(super) fn remove(
     timeout: Nanos,
 ) -> Result<String, Refusal> {
     if node == engine.config().node {
-        let registered = watch::register_closed_files(watch::LEAVING_TIME);
+        let registered = watch::register_closed_files(engine, watch::LEAVING_TIME);
         registered.or_else(|why| if options.accept_loss { Ok(()) } else { Err((424, why)) })?;
     }
     answer(engine.admin().remove_member_with(node, options, timeout).wait())

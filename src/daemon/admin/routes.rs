@@ -36,7 +36,7 @@ impl Admin {
     ) -> io::Result<Self> {
         let rules = Arc::clone(&access);
         let views = Views::default();
-        Figures::tell_endpoint(address);
+        Figures::tell_endpoint(&engine, address);
         let gatherer = Gatherer::start(&engine)?;
         let serve = move |request: Result<&mut Request<'_>, Refusal>| {
             answer(&engine, &access, &views, &gatherer, request)
@@ -213,7 +213,7 @@ fn typed(content_type: &'static str, text: String) -> Answer {
 }
 
 fn deletions(engine: &Engine, args: &watch::DeletionsBody) -> Result<String, Refusal> {
-    cuts::deletions(args).unwrap_or_else(|| watch::answer(engine, args)).map(json)
+    cuts::deletions(engine, args).unwrap_or_else(|| watch::answer(engine, args)).map(json)
 }
 
 fn give_tail_up(engine: &Engine, route: &str, body: &str) -> Result<String, Refusal> {

@@ -65,7 +65,7 @@ pub struct MembersReport {
 }
 
 fn node_status(engine: &Engine) -> Result<NodeStatus, Refusal> {
-    engine.status().wait().map(cuts::with_readiness).map_err(unavailable)
+    engine.status().wait().map(|status| cuts::with_readiness(engine, status)).map_err(unavailable)
 }
 
 pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
@@ -78,7 +78,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
     let access = block_on(engine.admin().access_status()).map_err(unavailable)?;
     let growing = tails::all(engine)?;
     let problems = engine.problems();
-    let s3 = figures::status(&health);
+    let s3 = figures::status(engine, &health);
     let founding = engine.admin().founding().wait().map_err(unavailable)?.map(|id| id.to_string());
     Ok(json(StatusReport {
         status,
@@ -90,12 +90,12 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         problems,
         access,
         growing,
-        cuts: cuts::status(),
+        cuts: cuts::status(engine),
         trash: engine.admin().trash_status().wait().map_err(unavailable)?,
         build,
         disk,
         s3,
-        s3_work: figures::work(),
+        s3_work: figures::work(engine),
     }))
 }
 
@@ -113,7 +113,7 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
         clock,
         heard,
         trash,
-        s3: figures::status(&health),
+        s3: figures::status(engine, &health),
         buckets: buckets::of_this_node(engine)?,
     };
     Ok(metrics::text(&Sources {
@@ -124,7 +124,7 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
         host: &host,
         problems: &engine.problems(),
         tails: &tails::all(engine)?,
-        cuts: &cuts::status(),
+        cuts: &cuts::status(engine),
     }))
 }
 

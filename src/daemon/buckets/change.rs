@@ -55,10 +55,14 @@ pub fn change(engine: &Engine, change: BucketChange) -> Result<BucketChanged, Re
     ask(engine, writer_of(engine, shard)?, &Question::Change { shard: shard.0, change })
 }
 
-pub(super) fn perform(shard: &Shard, change: &BucketChange) -> Result<BucketChanged, Refusal> {
+pub(super) fn perform(
+    engine: &Engine,
+    shard: &Shard,
+    change: &BucketChange,
+) -> Result<BucketChanged, Refusal> {
     let BucketChange { bucket, create, keep_seconds, quota_bytes } = change;
     let changed = match quota_bytes {
-        _ if *create => make(shard, bucket)?,
+        _ if *create => make(engine, shard, bucket)?,
         Some(bytes) => set(shard, bucket, QUOTA_LABEL, Some(*bytes).filter(|bytes| *bytes > 0))?,
         None => set(shard, bucket, KEEP_LABEL, *keep_seconds)?,
     };
@@ -66,8 +70,8 @@ pub(super) fn perform(shard: &Shard, change: &BucketChange) -> Result<BucketChan
 }
 
 /// Makes a bucket. Returns false if it exists.
-pub(super) fn make(shard: &Shard, bucket: &str) -> Result<bool, Refusal> {
-    let adopts = s3::figures::settings().is_some_and(|settings| settings.adopts_folders);
+pub(super) fn make(engine: &Engine, shard: &Shard, bucket: &str) -> Result<bool, Refusal> {
+    let adopts = s3::figures::settings(engine).is_some_and(|settings| settings.adopts_folders);
     block_on(s3::make_bucket(shard, bucket, adopts))
         .map_err(|(status, why)| declined(matches!(status, 500 | 503), why))
 }

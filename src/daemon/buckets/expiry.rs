@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
-use std::{io, mem, thread};
+use std::{io, mem};
 
 use super::change::commit;
 use super::due::{Due, agreed_time};
 use super::members::{self, Question, ask_each};
 use crate::base::buckets::BUCKET_EXPIRY;
 use crate::base::ids::{SegmentId, ShardId};
+use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::daemon::clock::since_epoch;
 use crate::handles::bucket_limits::{old_uploads, old_versions, ruled_buckets};
@@ -48,12 +49,15 @@ struct Look {
 enum Halt {
     /// Another node or a client was first, or the shard is not this node's to write.
     Overtaken,
+    /// The job is told to stop.
+    Stopped,
     Failed(String),
 }
 
 /// Walk through one bucket.
 struct Walk<'a> {
     engine: &'a Engine,
+    signal: &'a JobSignal,
     shard: &'a Shard,
     bucket: &'a str,
     record: SegmentId,
@@ -63,13 +67,13 @@ struct Walk<'a> {
     is_agreed: bool,
 }
 
-/// Obeys the rules of the buckets in this node's shards, until the node stops.
-pub fn expire(engine: Engine) -> io::Result<()> {
-    let work = move || {
+/// Starts the job that obeys the rules of the buckets in this node's shards. A commit waits for its time-out, unless
+/// the node is shut down.
+pub fn expire(engine: Engine) -> io::Result<Job> {
+    let work = move |signal: &JobSignal| {
         let reporter = engine.problem_reporter();
         let mut last = Look::default();
-        loop {
-            thread::sleep(INTERVAL);
+        while signal.sleep(INTERVAL) {
             let shards = match known_bucket_shards(&engine).wait() {
                 Ok(shards) => shards,
                 Err(NoAnswer::Busy) => continue,
@@ -81,13 +85,13 @@ pub fn expire(engine: Engine) -> io::Result<()> {
             let now = agreed.map_or(own_time, |agreed| agreed.min(own_time));
             let mut look = Look { is_ahead: hour(now) < hour(own_time), ..Look::default() };
             for shard in shards.into_iter().filter(|_| engine.check_duty(Capability::Ingest).is_ok()) {
-                look.at_shard(&engine, shard, now, &last.walked);
+                look.at_shard(&engine, signal, shard, now, &last.walked);
             }
             reporter.set(mem::take(&mut look.problems));
             last = look;
         }
     };
-    thread::Builder::new().name("ringway-expiry".to_owned()).spawn(work).map(drop)
+    Job::spawn("ringway-expiry", work)
 }
 
 fn hour(seconds: u64) -> u64 {
@@ -104,13 +108,20 @@ fn majority_time(engine: &Engine) -> Result<u64, String> {
 
 impl Look {
     /// Walks the buckets of a shard that have not had this hour's walk `before`.
-    fn at_shard(&mut self, engine: &Engine, id: ShardId, now: u64, before: &BTreeSet<Walked>) {
+    fn at_shard(
+        &mut self,
+        engine: &Engine,
+        signal: &JobSignal,
+        id: ShardId,
+        now: u64,
+        before: &BTreeSet<Walked>,
+    ) {
         let Ok(shard) = members::handle(engine, id.0) else { return };
         // The shard is elsewhere, or has a problem of its own.
         let Ok(buckets) = block_on(ruled_buckets(&shard.stale())) else { return };
         for (bucket, record, rules) in buckets {
             let mut walk =
-                Walk { engine, shard: &shard, bucket: &bucket, record, rules, now, is_agreed: false };
+                Walk { engine, signal, shard: &shard, bucket: &bucket, record, rules, now, is_agreed: false };
             let result = if before.contains(&(id, rules, hour(now))) { Ok(()) } else { walk.run() };
             match result {
                 Ok(()) => {
@@ -118,6 +129,7 @@ impl Look {
                     self.is_ahead |= hour(walk.now) < hour(now);
                 }
                 Err(Halt::Overtaken) => {}
+                Err(Halt::Stopped) => return,
                 Err(Halt::Failed(why)) => {
                     let what = format!("old keys or uploads of the bucket {bucket} are not deleted: {why}");
                     let remedy = "the node tries again by itself; `ringway cluster` shows the other problems";
@@ -148,6 +160,7 @@ impl Walk<'_> {
         let mut position = Some(prefix.clone());
         let mut deleted = 0;
         while let Some(from) = position.clone() {
+            self.check_signal()?;
             let mut page =
                 block_on(old_versions(&self.shard.stale(), prefix.clone(), from, due.until(self.now)))?;
             // The file of a folder's key has a longer name than that key.
@@ -174,6 +187,7 @@ impl Walk<'_> {
     fn abort_uploads(&mut self, due: &Due<'_>) -> Result<(), Halt> {
         let mut position = Some((due.prefix.to_owned(), String::new()));
         while let Some(from) = position.clone() {
+            self.check_signal()?;
             let stale = self.shard.stale();
             let page =
                 block_on(old_uploads(&stale, self.record, due.prefix.to_owned(), from, due.until(self.now)))?;
@@ -188,6 +202,10 @@ impl Walk<'_> {
             position = page.next;
         }
         Ok(())
+    }
+
+    fn check_signal(&self) -> Result<(), Halt> {
+        if self.signal.is_stopped() { Err(Halt::Stopped) } else { Ok(()) }
     }
 
     /// Returns a batch that fails if the rules have changed. They end with their bucket.

@@ -84,7 +84,7 @@ pub(super) fn shard_of(engine: &Engine, bucket: &str, creates: bool) -> Result<S
     if shards.is_empty() && creates {
         let lacking =
             || (409, "this node has no section `[s3]`; ask one that has, for the first bucket".to_owned());
-        let wanted = s3::figures::settings().ok_or_else(lacking)?.shards;
+        let wanted = s3::figures::settings(engine).ok_or_else(lacking)?.shards;
         let wanted = wanted.map(|all| all.into_iter().map(ShardId).collect());
         shards = engine.admin().fix_bucket_shards(wanted, WITHIN).wait().map_err(unavailable)?;
     }
@@ -212,7 +212,9 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
             .map_err(unavailable)
             .and_then(encode),
         Question::Room { shard, bucket } => encode(local.room(ShardId(*shard), bucket).map_err(unavailable)?),
-        Question::Change { shard, change } => encode(change::perform(&handle(engine, *shard)?, change)?),
+        Question::Change { shard, change } => {
+            encode(change::perform(engine, &handle(engine, *shard)?, change)?)
+        }
         Question::Restore(step) => encode(job::step_here(engine, step)?),
         Question::Clock => encode(since_epoch().as_secs()),
     }

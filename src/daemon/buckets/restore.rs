@@ -314,7 +314,7 @@ impl Restore<'_> {
     ) -> Result<(), Stop> {
         let shard = self.target.clone();
         let bucket = self.order.target();
-        make(&shard, bucket)?;
+        make(self.engine, &shard, bucket)?;
         let gone = || Stop(Phase::Failed, format!("the bucket {bucket} was deleted during the restore"));
         let record = find(&shard, &record_of(bucket))?.ok_or_else(gone)?.id;
         begun.record = record.to_string();

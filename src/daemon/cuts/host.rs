@@ -8,13 +8,13 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 
 use crate::base::ids::Nanos;
+use crate::base::job::JobSignal;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::watch::Notifications;
 use crate::flows::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, Source, keep};
@@ -26,27 +26,18 @@ const WALK_INTERVAL: Duration = Duration::from_secs(1800);
 /// Pause between two polls of a keeper whose directory sends no notifications. Each look then reads all of it.
 const BLIND_PAUSE: Duration = Duration::from_secs(1);
 
-/// Signal that wakes or stops the thread of a keeper.
-pub(super) struct Signal {
-    event: OwnedFd,
-    is_stopped: AtomicBool,
-}
+/// Eventfd that ends the poll(2) in which a keeper waits for its directory.
+pub(super) struct Wakeup(OwnedFd);
 
-impl Signal {
+impl Wakeup {
     pub(super) fn new() -> io::Result<Arc<Self>> {
-        let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        Ok(Arc::new(Self { event, is_stopped: AtomicBool::new(false) }))
-    }
-
-    pub(super) fn stop(self: Arc<Self>) {
-        self.is_stopped.store(true, Ordering::SeqCst);
-        self.wake();
+        Ok(Arc::new(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)))
     }
 }
 
-impl Wake for Signal {
+impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        let _is_raised_already = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
+        let _is_raised_already = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
 }
 
@@ -83,7 +74,8 @@ pub(super) fn run(
     section: Option<Section>,
     disk: LocalDisk,
     engine_lock: PathBuf,
-    signal: &Arc<Signal>,
+    wakeup: &Arc<Wakeup>,
+    signal: &JobSignal,
 ) {
     let waits = Rc::new(RefCell::new(Waits::default()));
     let started = Instant::now();
@@ -97,20 +89,18 @@ pub(super) fn run(
         has_warned: false,
     };
     let mut keeper = Box::pin(keep(engine, control, section, host));
-    let waker = Waker::from(Arc::clone(signal));
-    while !signal.is_stopped.load(Ordering::SeqCst)
-        && keeper.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
-    {
+    let waker = Waker::from(Arc::clone(wakeup));
+    while !signal.is_stopped() && keeper.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
         let mut waits = waits.borrow_mut();
         let (time, on_change) = waits.next.take().unzip();
         let mut left = time.map(|time| time.saturating_duration_since(Instant::now()));
-        let mut awaited = vec![PollFd::new(&signal.event, PollFlags::IN)];
+        let mut awaited = vec![PollFd::new(&wakeup.0, PollFlags::IN)];
         if on_change == Some(true) {
             left = left.max(waits.notifications.gap().map(|_| BLIND_PAUSE));
             awaited.extend(waits.notifications.queue().map(|queue| PollFd::new(queue, PollFlags::IN)));
         }
         let _interrupted = poll(&mut awaited, left.and_then(|left| Timespec::try_from(left).ok()).as_ref());
-        let _not_raised = rustix::io::read(&signal.event, &mut [0; 8]);
+        let _not_raised = rustix::io::read(&wakeup.0, &mut [0; 8]);
     }
 }
 

@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Directory, all, run_keeper};
 use crate::base::ids::ShardId;
+use crate::base::job::JobSignal;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, unavailable};
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
 use crate::flows::cuts::{About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Shown};
 use crate::handles::engine::Engine;
-use crate::shard::types::reply::Reply;
+use crate::shard::types::reply::{NoAnswer, Reply};
 use crate::shard::types::status::NodeStatus;
 
 /// Longest wait for a writer's look. A writer does not look while its cut waits for a majority.
@@ -73,18 +73,9 @@ pub struct WaitReport {
     pub paths: Vec<String>,
 }
 
-/// Thread of a request that waits for a keeper's answer.
-struct Parked(Thread);
-
-impl Wake for Parked {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
 /// Returns the state of the shards that have a cut, or a section on this node.
-pub fn status() -> Vec<ShardCuts> {
-    let engines = run_keeper::figures();
+pub fn status(engine: &Engine) -> Vec<ShardCuts> {
+    let engines = run_keeper::figures(engine);
     let of = |(shard, directory): (u32, Directory)| {
         let engine = engines.iter().find(|engine| engine.shard == shard);
         let status = directory.control.status();
@@ -108,7 +99,7 @@ pub fn status() -> Vec<ShardCuts> {
             runner_waits: engine.is_some_and(|engine| engine.waits),
         })
     };
-    all().into_iter().filter_map(of).collect()
+    all(engine).into_iter().filter_map(of).collect()
 }
 
 /// Returns the milliseconds since a time. Another node's clock may be ahead.
@@ -118,15 +109,15 @@ fn age(time: i128) -> u64 {
 }
 
 /// Returns the shards whose directory has a section, and has not had the last cut.
-pub(crate) fn lacking_last_cut() -> Vec<u32> {
+pub(crate) fn lacking_last_cut(engine: &Engine) -> Vec<u32> {
     let is_behind =
         |directory: &Directory| directory.has_section && !directory.control.status().has_caught_up;
-    all().iter().filter(|(_, directory)| is_behind(directory)).map(|(shard, _)| *shard).collect()
+    all(engine).iter().filter(|(_, directory)| is_behind(directory)).map(|(shard, _)| *shard).collect()
 }
 
 /// Returns a status that is not ready while a directory with a section has not had the last cut.
-pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
-    let lacking = lacking_last_cut();
+pub(crate) fn with_readiness(engine: &Engine, mut status: NodeStatus) -> NodeStatus {
+    let lacking = lacking_last_cut(engine);
     for shard in status.shards.iter_mut().filter(|shard| lacking.contains(&shard.shard)) {
         status
             .not_ready
@@ -138,7 +129,7 @@ pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
 
 /// Waits until a majority has everything that the directory has now.
 pub fn wait(engine: &Engine, args: &WaitBody) -> Result<WaitReport, Refusal> {
-    let control = with_section(args.shard)?.control;
+    let control = with_section(engine, args.shard)?.control;
     let directory = engine.config().segments_dir(ShardId(args.shard));
     let paths = args.paths.iter().map(|path| inside(&directory, path)).collect::<Result<Vec<_>, _>>()?;
     let reply = control.ask_about(CutRequest::Wait, About { paths: paths.clone(), ..About::default() });
@@ -167,8 +158,8 @@ fn inside(directory: &Path, given: &str) -> Result<String, Refusal> {
 }
 
 /// Answers a request about held deletions and kept cuts. Returns `None` if the shard has no section with markers.
-pub fn deletions(args: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
-    Some(decide(&with_section(args.shard).ok()?, args))
+pub fn deletions(engine: &Engine, args: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
+    Some(decide(&with_section(engine, args.shard).ok()?, args))
 }
 
 fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
@@ -263,37 +254,25 @@ fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refus
 }
 
 /// Returns the directory of a shard whose cuts this node may make.
-pub(super) fn with_section(shard: u32) -> Result<Directory, Refusal> {
-    let found = all().remove(&shard).filter(|directory| directory.has_section);
+pub(super) fn with_section(engine: &Engine, shard: u32) -> Result<Directory, Refusal> {
+    let found = all(engine).remove(&shard).filter(|directory| directory.has_section);
     found.ok_or_else(|| {
         (404, format!("the node has no section [register.{shard}] with `engine` or `markers`"))
     })
 }
 
 /// Waits for the answer of a keeper.
-pub(super) fn answer_within(
-    mut reply: Reply<CutAnswer>,
-    time: Duration,
-) -> Result<Option<CutSummary>, Refusal> {
-    let began = Instant::now();
-    let waker = Waker::from(Arc::new(Parked(thread::current())));
-    loop {
-        if let Poll::Ready(answer) = poll_with(&mut reply, &waker) {
-            return answer;
-        }
-        if began.elapsed() >= time {
-            return Err((503, "no cut has reached a majority in time; `ringway status` says why".to_owned()));
-        }
-        thread::park_timeout(time.saturating_sub(began.elapsed()));
-    }
+fn answer_within(reply: Reply<CutAnswer>, time: Duration) -> Result<Option<CutSummary>, Refusal> {
+    cut_of(JobSignal::default().wait_within(reply, time))
 }
 
 /// Returns the answer of a keeper, if it has come.
 pub(super) fn poll_now(reply: &mut Reply<CutAnswer>) -> Poll<Result<Option<CutSummary>, Refusal>> {
-    poll_with(reply, Waker::noop())
+    Pin::new(reply).poll(&mut Context::from_waker(Waker::noop())).map(|answer| cut_of(Some(answer)))
 }
 
-fn poll_with(reply: &mut Reply<CutAnswer>, waker: &Waker) -> Poll<Result<Option<CutSummary>, Refusal>> {
-    let polled = Pin::new(reply).poll(&mut Context::from_waker(waker));
-    polled.map(|answer| answer.map_err(unavailable)?.map_err(|why| (409, why)))
+/// Returns the cut in the answer of a keeper. `None` is an answer that has not come in time.
+pub(super) fn cut_of(answer: Option<Result<CutAnswer, NoAnswer>>) -> Result<Option<CutSummary>, Refusal> {
+    let late = || unavailable("no cut has reached a majority in time; `ringway status` says why");
+    answer.ok_or_else(late)?.map_err(unavailable)?.map_err(|why| (409, why))
 }

@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::LazyLock;
-use std::thread::{self, JoinHandle};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::all;
 use super::runs::{EngineFigures, Now, Run, RunState, Runs};
 use crate::base::ids::{Nanos, NodeId};
+use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::daemon::clock::since_epoch;
 use crate::handles::engine::Engine;
@@ -31,13 +31,13 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const ANSWER_TIME: Nanos = Nanos::from_secs(2);
 const LAST_ANSWER_TIME: Nanos = Nanos::from_millis(300);
 
-static STATE: Mutex<State> = Mutex::new(State { runs: Runs::new(), is_changed: false, is_stopped: false });
-static CHANGED: Condvar = Condvar::new();
-
-struct State {
-    runs: Runs,
-    is_changed: bool,
-    is_stopped: bool,
+/// Runs that one node knows.
+pub(super) struct KnownRuns {
+    runs: Mutex<Runs>,
+    /// Origin of the steady clock.
+    began: Instant,
+    /// Signal of the job that stores and sends each change.
+    keeper: OnceLock<JobSignal>,
 }
 
 /// Answer of a member to the last exchange.
@@ -58,61 +58,76 @@ pub struct Exchange {
     pub read: fn(Received) -> Option<Vec<Run>>,
 }
 
-/// Thread of the keeper. Dropping the value stops it, after it has stored and sent the last change.
-pub struct RunKeeper(Option<JoinHandle<()>>);
-
-/// Starts the keeper, after the keepers of the directories.
-pub fn start(engine: &Engine, exchange: Exchange) -> io::Result<RunKeeper> {
+/// Starts the keeper, after the keepers of the directories. It stores and sends the last change when it is stopped, so
+/// the job is dropped before the node is shut down.
+pub fn start(engine: &Engine, exchange: Exchange) -> io::Result<Job> {
     let path = engine.config().root.join(FILE);
     let own = engine.config().node.0;
     let sections =
-        Vec::from_iter(all().into_iter().filter(|(_, one)| one.has_section).map(|(shard, _)| shard));
+        Vec::from_iter(all(engine).into_iter().filter(|(_, one)| one.has_section).map(|(shard, _)| shard));
     let stored = load(&path);
-    let mut state = lock();
-    state.runs.open(own, &sections);
-    state.runs.merge(stored.clone(), now());
-    state.is_stopped = false;
+    let known = engine.local::<KnownRuns>();
+    known.change(|runs, now| {
+        runs.open(own, &sections);
+        runs.merge(stored.clone(), now);
+    });
     let engine = engine.clone();
-    let work = move || keep(&engine, &exchange, &path, stored);
-    Ok(RunKeeper(Some(thread::Builder::new().name("ringway-runs".to_owned()).spawn(work)?)))
-}
-
-/// Changes the runs of this node.
-pub(super) fn change(change: impl FnOnce(&mut Runs, Now)) {
-    let mut state = lock();
-    change(&mut state.runs, now());
-    state.is_changed = true;
-    CHANGED.notify_all();
+    let job = Job::spawn("ringway-runs", move |signal| keep(&engine, &exchange, &path, stored, signal))?;
+    known.keeper.set(job.signal().clone()).expect("a node has one keeper of runs");
+    Ok(job)
 }
 
 /// Takes the records of another member, and returns those of this node.
-pub fn merge(others: Vec<Run>) -> Vec<Run> {
-    let mut state = lock();
-    let before = state.runs.records();
-    state.runs.merge(others, now());
-    let after = state.runs.records();
+pub fn merge(engine: &Engine, others: Vec<Run>) -> Vec<Run> {
+    let known = engine.local::<KnownRuns>();
+    let mut runs = known.runs.lock();
+    let before = runs.records();
+    runs.merge(others, known.now());
+    let after = runs.records();
     if after != before {
-        state.is_changed = true;
-        CHANGED.notify_all();
+        known.wake_keeper();
     }
     after
 }
 
 /// Returns the engines of the shards that have had a run, or have a section on this node.
-pub fn figures() -> Vec<EngineFigures> {
-    lock().runs.figures()
+pub fn figures(engine: &Engine) -> Vec<EngineFigures> {
+    engine.local::<KnownRuns>().runs.lock().figures()
 }
 
-fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>) {
+impl Default for KnownRuns {
+    fn default() -> Self {
+        Self { runs: Mutex::default(), began: Instant::now(), keeper: OnceLock::new() }
+    }
+}
+
+impl KnownRuns {
+    /// Changes the runs of this node.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Runs, Now)) {
+        change(&mut self.runs.lock(), self.now());
+        self.wake_keeper();
+    }
+
+    fn wake_keeper(&self) {
+        self.keeper.get().into_iter().for_each(JobSignal::wake);
+    }
+
+    fn now(&self) -> Now {
+        Now { steady: self.began.elapsed(), wall: since_epoch().as_secs() }
+    }
+}
+
+fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>, signal: &JobSignal) {
+    let known = engine.local::<KnownRuns>();
     let reporter = engine.problem_reporter();
     let mut sent = Vec::new();
     let mut answers = BTreeMap::new();
+    let mut is_stopped = false;
     loop {
-        let (records, is_stopped) = {
-            let mut state = lock();
-            state.runs.review(now());
-            state.is_changed = false;
-            (state.runs.records(), state.is_stopped)
+        let records = {
+            let mut runs = known.runs.lock();
+            runs.review(known.now());
+            runs.records()
         };
         if records != stored {
             match replace_durably(path, &serde_json::to_vec(&records).expect("records serialise"), 0o600) {
@@ -128,17 +143,16 @@ fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>)
             answers = tell(engine, exchange, &records, ANSWER_TIME).unwrap_or(answers);
         }
         let heard = answers.iter().map(|(node, answer)| (*node, *answer != Answer::None)).collect();
-        let problems = lock().runs.problems(&heard, now());
+        let problems = known.runs.lock().problems(&heard, known.now());
         reporter.set(without_unknown(engine, problems, &answers));
-        let directories = all();
-        let mut state = lock();
-        for (shard, is_failing) in state.runs.resting(now()) {
+        let directories = all(engine);
+        for (shard, is_failing) in known.runs.lock().resting(known.now()) {
             directories.get(&shard).inspect(|directory| directory.control.set_failing(is_failing));
         }
         let is_expected = records.iter().any(|run| run.state != RunState::Finished);
         let interval = if is_expected { INTERVAL } else { IDLE_INTERVAL };
         sent = records;
-        CHANGED.wait_while_for(&mut state, |state| !state.is_changed && !state.is_stopped, interval);
+        is_stopped = !signal.sleep(interval);
     }
 }
 
@@ -155,7 +169,7 @@ fn tell(
         None => Answer::None,
         Some(theirs) if theirs.is_empty() => Answer::WithoutRuns,
         Some(theirs) => {
-            merge(theirs);
+            merge(engine, theirs);
             Answer::Runs
         }
     };
@@ -194,21 +208,4 @@ fn load(path: &Path) -> Vec<Run> {
         }
     }
     Vec::new()
-}
-
-fn now() -> Now {
-    static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    Now { steady: BEGAN.elapsed(), wall: since_epoch().as_secs() }
-}
-
-fn lock() -> MutexGuard<'static, State> {
-    STATE.lock()
-}
-
-impl Drop for RunKeeper {
-    fn drop(&mut self) {
-        lock().is_stopped = true;
-        CHANGED.notify_all();
-        let _has_panicked = self.0.take().map(JoinHandle::join);
-    }
 }

@@ -8,17 +8,17 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::Directory;
 use super::messages::{CutAnswer, Message, RunBody, RunReport, RunnerReport, answer};
-use super::requests::{answer_within, with_section};
-use super::run_keeper::change;
+use super::requests::{cut_of, with_section};
+use super::run_keeper::KnownRuns;
 use super::runs::RunState;
 use crate::base::ids::ShardId;
+use crate::base::job::{Job, JobSignal};
 use crate::daemon::http::{Refusal, not_found, unavailable};
 use crate::daemon::presets::{self, Stop};
 use crate::flows::cuts::CutRequest;
@@ -28,21 +28,31 @@ use crate::handles::shard::Shard;
 /// Most runners of a node, each with a thread.
 const RUNNERS_MAX: usize = 1024;
 
-/// Runners of this process's node. `None` while the node stops.
-static RUNNERS: Mutex<Option<Runners>> = Mutex::new(None);
+/// Runners that a node admits. `None` before its start, and while it stops.
+#[derive(Default)]
+pub(super) struct Admission(Mutex<Option<Runners>>);
 
-/// Runners of a node.
+/// Runners of a node. Dropping the value ends their connections.
 #[derive(Default)]
 pub(super) struct Runners {
-    /// Connections, each with the time that its engine has to stop.
-    connections: Vec<(Weak<UnixStream>, Duration)>,
+    connections: Vec<Connected>,
     /// Ways in which the presets of the shards stop their engines.
     stops: BTreeMap<u32, Stop>,
+}
+
+/// Job that serves one connection.
+struct Connected {
+    job: Job,
+    stream: Weak<UnixStream>,
+    /// Time that the runner's engine has to stop.
+    stop_time: Duration,
 }
 
 /// Connection to one runner.
 struct Connection {
     stream: Arc<UnixStream>,
+    admission: Arc<Admission>,
+    runs: Arc<KnownRuns>,
     directory: Directory,
     shard: Shard,
     /// Whether the runner has the engine's lock, and has told of no end since.
@@ -51,23 +61,19 @@ struct Connection {
     refused_file: Option<String>,
 }
 
-/// Lets runners connect until `turn_away`. `engines` has the preset of each shard.
-pub fn admit(engines: &BTreeMap<u32, String>) {
-    let stops = engines.iter().filter_map(|(shard, engine)| Some((*shard, presets::stop(engine)?))).collect();
-    *runners() = Some(Runners { connections: Vec::new(), stops });
-}
-
-/// Ends all permits. The connections end when the result is dropped.
-pub(super) fn turn_away() -> Runners {
-    runners().take().unwrap_or_default()
+/// Lets runners connect until the node stops or its keepers are dropped. `engines` has the preset of each shard.
+pub fn admit(engine: &Engine, engines: &BTreeMap<u32, String>) {
+    let stops = engines.iter().filter_map(|(shard, preset)| Some((*shard, presets::stop(preset)?))).collect();
+    *engine.local::<Admission>().0.lock() = Some(Runners { connections: Vec::new(), stops });
 }
 
 /// Connects to a runner, and answers its questions until it goes.
 pub fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refusal> {
     let stopping = || unavailable("the node is stopping");
-    // The keepers go after `turn_away`, so their absence says nothing then.
-    let directory = with_section(args.shard);
-    let stop = runners().as_ref().ok_or_else(stopping)?.stops.get(&args.shard).copied();
+    // The keepers go after the admission is closed, so their absence says nothing then.
+    let directory = with_section(engine, args.shard);
+    let admission = engine.local::<Admission>();
+    let stop = admission.0.lock().as_ref().ok_or_else(stopping)?.stops.get(&args.shard).copied();
     let directory = directory?;
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let text = shard.directory().to_str().ok_or((409, "the directory's path is not UTF-8".to_owned()))?;
@@ -88,17 +94,25 @@ pub fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refusal> {
         })?;
     stream.write_all(&args.key.to_le_bytes()).map_err(unavailable)?;
     let stream = Arc::new(stream);
-    let mut runners = runners();
+    let mut runners = admission.0.lock();
     let connections = &mut runners.as_mut().ok_or_else(stopping)?.connections;
-    connections.retain(|(stream, _)| stream.strong_count() > 0);
+    connections.retain(|one| !one.job.is_finished());
     if connections.len() >= RUNNERS_MAX {
         return Err(unavailable(format!("the node has {RUNNERS_MAX} runners already")));
     }
     let stop_millis = stop_millis.filter(|_| args.follows_preset).unwrap_or(args.stop_millis);
-    connections.push((Arc::downgrade(&stream), Duration::from_millis(stop_millis)));
-    let connection = Connection { stream, directory, shard, has_engine: false, refused_file: None };
-    let work = move || connection.serve();
-    thread::Builder::new().name("ringway-runner".to_owned()).spawn(work).map_err(unavailable)?;
+    let weak_stream = Arc::downgrade(&stream);
+    let connection = Connection {
+        stream,
+        admission: Arc::clone(&admission),
+        runs: engine.local(),
+        directory,
+        shard,
+        has_engine: false,
+        refused_file: None,
+    };
+    let job = Job::spawn("ringway-runner", move |signal| connection.serve(signal)).map_err(unavailable)?;
+    connections.push(Connected { job, stream: weak_stream, stop_time: Duration::from_millis(stop_millis) });
     Ok(report)
 }
 
@@ -107,41 +121,52 @@ pub(super) fn has_engine(directory: &Directory) -> bool {
     matches!(lock(directory), Err(TryLockError::WouldBlock))
 }
 
+impl Admission {
+    /// Ends all permits. The connections end when the result is dropped.
+    pub(super) fn close(&self) -> Runners {
+        self.0.lock().take().unwrap_or_default()
+    }
+
+    fn is_closed(&self) -> bool {
+        self.0.lock().is_none()
+    }
+}
+
 impl Runners {
     /// Returns the longest time that one of the engines has to stop.
     pub(super) fn stop_time(&self) -> Duration {
-        let connected = self.connections.iter().filter(|(stream, _)| stream.strong_count() > 0);
-        connected.map(|(_, time)| *time).max().unwrap_or_default()
+        let connected = self.connections.iter().filter(|one| !one.job.is_finished());
+        connected.map(|one| one.stop_time).max().unwrap_or_default()
     }
 }
 
 impl Drop for Runners {
     fn drop(&mut self) {
-        for stream in self.connections.iter().filter_map(|(stream, _)| stream.upgrade()) {
+        for stream in self.connections.iter().filter_map(|one| one.stream.upgrade()) {
             let _closed_already = stream.shutdown(Shutdown::Both);
         }
     }
 }
 
 impl Connection {
-    fn serve(mut self) {
+    fn serve(mut self, signal: &JobSignal) {
         let _attached = self.directory.control.attach();
         let shard = self.shard.id().0;
-        change(|runs, _| runs.on(shard).runners += 1);
+        self.runs.change(|runs, _| runs.on(shard).runners += 1);
         // A runner that has given up on a frozen node takes no answer, and has still sent its report.
         while let Ok(message) = Message::read(&*self.stream) {
             match message {
                 Message::Ask { takes_lock } => self.ask(takes_lock),
-                Message::Report(report) => self.note(report),
+                Message::Report(report) => self.note(report, signal),
             }
         }
-        if runners().is_none() {
+        if self.admission.is_closed() {
             self.end(RunState::Interrupted, "the node is stopping");
         } else {
             self.end(RunState::Failed, "`ringway run` was killed");
         }
-        self.note(RunnerReport::Token { refused_file: None });
-        change(|runs, _| runs.on(shard).runners -= 1);
+        self.note(RunnerReport::Token { refused_file: None }, signal);
+        self.runs.change(|runs, _| runs.on(shard).runners -= 1);
     }
 
     fn ask(&mut self, takes_lock: bool) {
@@ -164,16 +189,16 @@ impl Connection {
             answer(&self.stream, &permit.clone().map(|(_, number)| number), held.as_ref().map(AsFd::as_fd));
         if let (Ok((epoch, _)), Some(_), Ok(())) = (permit, &held, sent) {
             self.has_engine = true;
-            change(|runs, now| runs.begin(self.shard.id().0, epoch, now));
+            self.runs.change(|runs, now| runs.begin(self.shard.id().0, epoch, now));
         }
     }
 
-    fn note(&mut self, report: RunnerReport) {
+    fn note(&mut self, report: RunnerReport, signal: &JobSignal) {
         let shard = self.shard.id().0;
         match report {
             RunnerReport::Ended { state, why } => self.end(state, &why),
-            RunnerReport::Leaves => change(|runs, now| runs.leave(shard, now)),
-            RunnerReport::Token { refused_file } => change(|runs, _| {
+            RunnerReport::Leaves => self.runs.change(|runs, now| runs.leave(shard, now)),
+            RunnerReport::Token { refused_file } => self.runs.change(|runs, _| {
                 let files = &mut runs.on(shard).refused_files;
                 let former = files.iter().position(|file| Some(file) == self.refused_file.as_ref());
                 former.map(|at| files.remove(at));
@@ -181,11 +206,10 @@ impl Connection {
                 self.refused_file = refused_file;
             }),
             RunnerReport::Wait { millis } => {
-                let cut = answer_within(
-                    self.directory.control.ask(CutRequest::Wait),
-                    Duration::from_millis(millis),
-                );
-                let cut = cut.map(drop).map_err(|(_, why)| why);
+                let asked = self.directory.control.ask(CutRequest::Wait);
+                let cut = cut_of(signal.wait_within(asked, Duration::from_millis(millis)))
+                    .map(drop)
+                    .map_err(|(_, why)| why);
                 let _has_gone = answer(&self.stream, &CutAnswer { cut }, None);
             }
             RunnerReport::Unknown(_) => {}
@@ -194,13 +218,13 @@ impl Connection {
 
     fn end(&mut self, state: RunState, why: &str) {
         if std::mem::take(&mut self.has_engine) {
-            change(|runs, now| runs.end(self.shard.id().0, state, why, now));
+            self.runs.change(|runs, now| runs.end(self.shard.id().0, state, why, now));
         }
     }
 
     /// Returns the epoch of the lease with the number of the `Permit`.
     fn permit(&self) -> Result<(u64, u64), String> {
-        if runners().is_none() {
+        if self.admission.is_closed() {
             return Err("the node is stopping".to_owned());
         }
         self.directory.control.permit_with_epoch().ok_or_else(|| match self.shard.writer() {
@@ -210,10 +234,6 @@ impl Connection {
             }
         })
     }
-}
-
-fn runners() -> MutexGuard<'static, Option<Runners>> {
-    RUNNERS.lock()
 }
 
 /// Takes the engine's lock. The descriptor does not permit to write.

@@ -113,14 +113,9 @@ impl Local {
 }
 
 impl Runs {
-    pub(super) const fn new() -> Self {
-        Self { own: 0, last: BTreeMap::new(), local: BTreeMap::new() }
-    }
-
-    /// Begins anew for a node with these sections. The threads of its earlier runners may still be ending.
+    /// Begins for a node with these sections.
     pub(super) fn open(&mut self, own: u64, sections: &[u32]) {
-        (self.own, self.last) = (own, BTreeMap::new());
-        self.local.retain(|shard, local| sections.contains(shard) || local.runners > 0);
+        self.own = own;
         sections.iter().for_each(|shard| _ = self.on(*shard));
     }
 

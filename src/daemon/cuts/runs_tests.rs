@@ -12,7 +12,7 @@ fn at(seconds: u64) -> Now {
 }
 
 fn node(own: u64) -> Runs {
-    let mut runs = Runs::new();
+    let mut runs = Runs::default();
     runs.open(own, &[0]);
     runs
 }

@@ -5,7 +5,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use super::requests::poll_now;
-use super::runners::{has_engine, turn_away};
+use super::runners::{Admission, has_engine};
 use super::{Directory, all};
 use crate::base::ids::Nanos;
 use crate::flows::cuts::{CutControl, CutRequest};
@@ -30,9 +30,9 @@ const LOOK: Duration = Duration::from_millis(20);
 /// # Errors
 /// The shards whose last commits may be on this node only, with the reasons.
 pub fn finish(engine: &Engine, goes_on: fn(Duration)) -> Result<(), String> {
-    let runners = turn_away();
+    let runners = engine.local::<Admission>().close();
     let own = engine.config().node;
-    let mut written = all();
+    let mut written = all(engine);
     written.values().for_each(|directory| directory.control.withdraw());
     // A lease that has just lapsed may come back in time.
     written.retain(|_, directory| {

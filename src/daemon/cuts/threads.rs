@@ -1,19 +1,20 @@
-//! Starts and stops the threads of the keepers.
+//! Starts and stops the jobs of the keepers.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::thread::{self, JoinHandle};
+use std::task::Wake;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::excluded::Counter;
 use super::followed::Looks;
-use super::host::{Signal, run};
+use super::host::{Wakeup, run};
+use super::runners::Admission;
 use crate::base::ids::ShardId;
+use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::flows::cuts::{CUTS_FOLDER, CutControl, LocalDisk, Rules, Section};
 use crate::handles::engine::Engine;
@@ -23,8 +24,9 @@ use crate::handles::shard::Shard;
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 const SEARCHED_SHARDS: usize = 32;
 
-/// Directories of the node that this process runs.
-static ALL: Mutex<BTreeMap<u32, Directory>> = Mutex::new(BTreeMap::new());
+/// Directories of a node, by shard.
+#[derive(Default)]
+struct Directories(Mutex<BTreeMap<u32, Directory>>);
 
 /// Directory that has a keeper.
 #[derive(Clone)]
@@ -36,51 +38,62 @@ pub struct Directory {
     pub(super) excluded: Option<Arc<Counter>>,
 }
 
-/// Keepers of a node. Dropping the value stops them.
-pub struct Keepers(Option<(Sender<()>, JoinHandle<()>)>);
-
-struct KeeperThread(Arc<Signal>, Option<JoinHandle<()>>);
-
-/// Returns the directories by their shards.
-pub fn all() -> BTreeMap<u32, Directory> {
-    lock().clone()
+/// Keepers of a node. Dropping the value disconnects the runners, and stops the keepers.
+pub struct Keepers {
+    admission: Arc<Admission>,
+    /// Job that owns the keepers.
+    _search: Job,
 }
 
-fn lock() -> MutexGuard<'static, BTreeMap<u32, Directory>> {
-    ALL.lock()
+/// Job of one keeper.
+struct Keeper {
+    job: Job,
+    wakeup: Arc<Wakeup>,
+}
+
+/// Returns the directories by their shards.
+pub fn all(engine: &Engine) -> BTreeMap<u32, Directory> {
+    engine.local::<Directories>().0.lock().clone()
 }
 
 /// Starts a keeper for each section, and later one for each other shard that gets a cut.
 pub fn start(engine: &Engine, sections: Vec<(u32, Section)>) -> io::Result<Keepers> {
-    let mut threads = BTreeMap::new();
+    let mut keepers = BTreeMap::new();
     for (id, section) in sections {
         let shard = engine.shard(ShardId(id)).map_err(io::Error::other)?;
-        threads.insert(shard.id(), spawn(engine, &shard, Some(section))?);
+        keepers.insert(shard.id(), spawn(engine, &shard, Some(section))?);
     }
+    let admission = engine.local();
     let engine = engine.clone();
-    let (stop, stopped) = mpsc::channel();
-    let searching = thread::Builder::new().name("ringway-keepers".to_owned());
-    Ok(Keepers(Some((stop, searching.spawn(move || search(&engine, threads, &stopped))?))))
+    let search = Job::spawn("ringway-keepers", move |signal| {
+        search(&engine, keepers, signal);
+        engine.local::<Directories>().0.lock().clear();
+    })?;
+    Ok(Keepers { admission, _search: search })
 }
 
-fn search(engine: &Engine, mut threads: BTreeMap<ShardId, KeeperThread>, stopped: &Receiver<()>) {
+fn search(engine: &Engine, mut keepers: BTreeMap<ShardId, Keeper>, signal: &JobSignal) {
+    let directories = engine.local::<Directories>();
     let reporter = engine.problem_reporter();
     let mut failures = BTreeMap::new();
     let mut looks = Looks::default();
     for shards in Vec::from_iter(engine.shards()).chunks(SEARCHED_SHARDS).cycle() {
         for shard in shards {
             let id = shard.id();
-            let written = lock()
+            let written = directories
+                .0
+                .lock()
                 .get(&id.0)
                 .filter(|one| one.control.status().is_writer)
                 .and_then(|one| one.excluded.clone());
             written.iter().for_each(|counter| counter.count_if_due(shard.directory()));
-            let has_cut = lock().get(&id.0).is_some_and(|one| one.control.status().last.is_some());
+            let has_cut =
+                directories.0.lock().get(&id.0).is_some_and(|one| one.control.status().last.is_some());
             looks.look_if_due(engine.config().node, shard, has_cut);
-            if threads.get(&id).is_some_and(|thread| thread.1.as_ref().is_some_and(JoinHandle::is_finished)) {
+            if keepers.get(&id).is_some_and(|keeper| keeper.job.is_finished()) {
                 failures.insert(id, "its thread has ended".to_owned());
-            } else if !threads.contains_key(&id) && shard.directory().join(CUTS_FOLDER).exists() {
-                match spawn(engine, shard, None).map(|thread| threads.insert(id, thread)) {
+            } else if !keepers.contains_key(&id) && shard.directory().join(CUTS_FOLDER).exists() {
+                match spawn(engine, shard, None).map(|keeper| keepers.insert(id, keeper)) {
                     Ok(_) => failures.remove(&id),
                     Err(error) => failures.insert(id, error.to_string()),
                 };
@@ -90,15 +103,15 @@ fn search(engine: &Engine, mut threads: BTreeMap<ShardId, KeeperThread>, stopped
             let message = format!("the directory neither gives nor follows cuts: {why}");
             Problem::new(ProblemKind::CutNotLanded, message, "restart the node").in_shard(*id)
         }));
-        if stopped.recv_timeout(SEARCH_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+        if !signal.sleep(SEARCH_INTERVAL) {
             return;
         }
     }
 }
 
-fn spawn(engine: &Engine, shard: &Shard, section: Option<Section>) -> io::Result<KeeperThread> {
+fn spawn(engine: &Engine, shard: &Shard, section: Option<Section>) -> io::Result<Keeper> {
     let id = shard.id().0;
-    let signal = Signal::new()?;
+    let wakeup = Wakeup::new()?;
     let disk = LocalDisk::new(shard.directory(), engine.admin().file_owner(shard.id()));
     let control = CutControl::new(shard.clone());
     let engine_lock = engine.config().root.join(format!("engine-{id:04}.lock"));
@@ -111,27 +124,25 @@ fn spawn(engine: &Engine, shard: &Shard, section: Option<Section>) -> io::Result
             .and_then(|one| Rules::new(one.rules.patterns().clone()).ok())
             .map(|rules| Arc::new(Counter::new(rules))),
     };
+    let directories = engine.local::<Directories>();
     let engine = engine.clone();
-    let own = Arc::clone(&signal);
-    let keep = move || run(engine, control, section, disk, engine_lock, &own);
-    let thread = thread::Builder::new().name("ringway-cuts".to_owned()).spawn(keep)?;
-    lock().insert(id, directory);
-    Ok(KeeperThread(signal, Some(thread)))
+    let own = Arc::clone(&wakeup);
+    let job = Job::spawn("ringway-cuts", move |signal| {
+        run(engine, control, section, disk, engine_lock, &own, signal)
+    })?;
+    directories.0.lock().insert(id, directory);
+    Ok(Keeper { job, wakeup })
 }
 
-impl Drop for KeeperThread {
+impl Drop for Keeper {
     fn drop(&mut self) {
-        Arc::clone(&self.0).stop();
-        let _has_panicked = self.1.take().map(JoinHandle::join);
+        self.job.signal().stop();
+        self.wakeup.wake_by_ref();
     }
 }
 
 impl Drop for Keepers {
     fn drop(&mut self) {
-        if let Some((stop, searching)) = self.0.take() {
-            drop(stop);
-            let _has_panicked = searching.join();
-        }
-        lock().clear();
+        drop(self.admission.close());
     }
 }

@@ -58,7 +58,7 @@ pub struct KeyRow {
 
 pub fn list(engine: &Engine) -> Result<KeyList, Refusal> {
     let of_cluster = current(engine)?;
-    let of_file = figures::rules().map(|rules| rules.keys.key.clone()).unwrap_or_default();
+    let of_file = figures::rules(engine).map(|rules| rules.keys.key.clone()).unwrap_or_default();
     let of_cluster = of_cluster.by_id.values().cloned().map(|key| KeyRow {
         id: key.id,
         read_only: key.read_only,
@@ -98,7 +98,7 @@ fn add(engine: &Engine, body: KeyBody, is_private: bool) -> Result<String, Refus
     let KeyBody { id, read_only, buckets, .. } = body;
     let key = Key { id, read_only, buckets, ..Key::random().map_err(unavailable)? };
     check(&key).map_err(|why| (400, why))?;
-    let allows_plain = figures::settings().is_some_and(|settings| settings.allows_plain);
+    let allows_plain = figures::settings(engine).is_some_and(|settings| settings.allows_plain);
     if !is_private && !allows_plain {
         let why =
             "the secret would reach you unencrypted; ask on the node's own host, or set `admin_tls = true`";

@@ -1,9 +1,10 @@
 //! Reports access keys that are not the same on all nodes, and secrets that may travel unencrypted.
 
+use std::io;
 use std::time::Duration;
-use std::{io, thread};
 
 use super::members::{Question, ask_all, names};
+use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Problem, ProblemKind, Severity};
 use crate::handles::engine::Engine;
 use crate::handles::keys::ClusterKeys;
@@ -14,30 +15,30 @@ use crate::state::cluster::AccessKeys;
 /// Interval between two comparisons. A difference counts from the second one on, so an edit can reach all nodes.
 const INTERVAL: Duration = Duration::from_secs(8);
 
-/// Compares this node's keys with those of the others, until the node stops.
-pub fn compare_files(engine: Engine) -> io::Result<()> {
-    if figures::rules().is_none() {
-        return Ok(());
+/// Starts the job that compares this node's keys with those of the others, if the node serves S3. A comparison waits
+/// for silent members, unless the node is shut down.
+pub fn compare_files(engine: Engine) -> io::Result<Option<Job>> {
+    if figures::rules(&engine).is_none() {
+        return Ok(None);
     }
-    let compare = move || {
+    let compare = move |signal: &JobSignal| {
         let reporter = engine.problem_reporter();
         let mut differed = Vec::new();
-        loop {
-            thread::sleep(INTERVAL);
+        while signal.sleep(INTERVAL) {
             let has_plain_links = match ClusterKeys(&engine).has_plain_links().wait() {
                 Ok(has_plain_links) => has_plain_links,
                 Err(NoAnswer::Busy) => continue,
                 Err(NoAnswer::Stopped) => return,
             };
-            let Some(rules) = figures::rules() else { return };
+            let Some(rules) = figures::rules(&engine) else { return };
             let differing = nodes_with_other_keys(&engine, &rules);
             let lasting = Vec::from_iter(differing.iter().copied().filter(|node| differed.contains(node)));
             differed = differing;
-            let own = figures::cluster_keys().map(|keys| own_problems(&rules, &keys, has_plain_links));
+            let own = figures::cluster_keys(&engine).map(|keys| own_problems(&rules, &keys, has_plain_links));
             reporter.set(difference(&lasting).into_iter().chain(own.unwrap_or_default()));
         }
     };
-    thread::Builder::new().name("ringway-keys".to_owned()).spawn(compare).map(drop)
+    Job::spawn("ringway-keys", compare).map(Some)
 }
 
 /// Returns the nodes that have an endpoint with other keys. Those that are silent are not known to.

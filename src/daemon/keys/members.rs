@@ -85,11 +85,11 @@ pub(super) fn names(nodes: &[u64]) -> String {
 fn answer(engine: &Engine, question: &Question) -> Result<Told, Refusal> {
     if question.confirms {
         let keys = ClusterKeys(engine).current(WITHIN).wait().map_err(unavailable)?;
-        if !figures::take_cluster_keys(keys, SETTLE_TIME) {
+        if !figures::take_cluster_keys(engine, keys, SETTLE_TIME) {
             return Err(unavailable("a removed key still has a commit under way"));
         }
     }
-    let rules = figures::rules();
+    let rules = figures::rules(engine);
     Ok(Told {
         has_id: rules.as_ref().is_some_and(|rules| rules.keys.named(&question.id).is_some()),
         digests: rules.map(|rules| rules.keys_digests.clone()).unwrap_or_default(),

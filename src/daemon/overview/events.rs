@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::thread::{self, Builder};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::findings::{description, in_shards};
+use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::daemon::clock::since_epoch;
 use crate::handles::engine::Engine;
@@ -21,8 +21,8 @@ use crate::state::cluster::ReplicaState;
 const EVENTS_MAX: usize = 30;
 /// Time within which equal events of several shards become one.
 const MERGE_MILLIS: u64 = 60_000;
-/// Interval between two looks at the problems.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between two polls of the problems.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Change that a node has seen.
 #[derive(Serialize, Deserialize)]
@@ -38,19 +38,21 @@ pub(super) struct Events(Arc<Mutex<VecDeque<Entry>>>);
 type Entry = (Event, BTreeSet<u32>);
 
 impl Events {
-    /// Returns a list that follows a node until it stops.
-    pub(super) fn follow(engine: &Engine) -> io::Result<Self> {
+    /// Returns a list, and the jobs that fill it until the node stops.
+    pub(super) fn follow(engine: &Engine) -> io::Result<(Self, [Job; 2])> {
         let events = Self::default();
         events.note(None, format!("node {} has started", engine.config().node));
         let list = events.clone();
         let node = engine.clone();
-        let cluster =
-            Builder::new().name("ringway-events".to_owned()).spawn(move || list.follow_cluster(&node))?;
+        let problems = Job::spawn("ringway-problems", move |signal| list.follow_problems(&node, signal))?;
+        let problems_signal = problems.signal().clone();
         let list = events.clone();
         let node = engine.clone();
-        let problems = move || list.follow_problems(&node, || cluster.is_finished());
-        Builder::new().name("ringway-problems".to_owned()).spawn(problems)?;
-        Ok(events)
+        let cluster = Job::spawn("ringway-events", move |signal| {
+            list.follow_cluster(&node, signal);
+            problems_signal.stop();
+        })?;
+        Ok((events, [cluster, problems]))
     }
 
     /// Returns the events, the latest first.
@@ -59,26 +61,26 @@ impl Events {
         self.0.lock().iter().map(shown).collect()
     }
 
-    fn follow_cluster(&self, engine: &Engine) {
+    fn follow_cluster(&self, engine: &Engine, signal: &JobSignal) {
         let mut after = 0;
-        loop {
-            match engine.cluster_event(after).wait() {
+        while let Some(next) = signal.wait(engine.cluster_event(after)) {
+            match next {
                 Ok((number, event)) => {
                     after = number;
                     if let Some((shard, text)) = words(event, engine.config().node.0) {
                         self.note(shard, text);
                     }
                 }
-                Err(NoAnswer::Busy) => thread::sleep(LOOK_INTERVAL),
-                Err(NoAnswer::Stopped) => return,
+                Err(NoAnswer::Busy) if signal.sleep(POLL_INTERVAL) => {}
+                Err(NoAnswer::Busy | NoAnswer::Stopped) => return,
             }
         }
     }
 
     /// Notes problems that begin or end. One file stands for all files of a shard with the same kind of problem.
-    fn follow_problems(&self, engine: &Engine, has_stopped: impl Fn() -> bool) {
+    fn follow_problems(&self, engine: &Engine, signal: &JobSignal) {
         let mut before = BTreeMap::<_, Problem>::new();
-        while !has_stopped() {
+        loop {
             let problems =
                 engine.problems().into_iter().filter(|one| one.kind != ProblemKind::PlacementWaits);
             let now: BTreeMap<_, _> =
@@ -93,7 +95,9 @@ impl Events {
                 self.note(begun.shard, problem_words(begun, false));
             }
             before = now;
-            thread::sleep(LOOK_INTERVAL);
+            if !signal.sleep(POLL_INTERVAL) {
+                return;
+            }
         }
     }
 

@@ -26,8 +26,9 @@ use crate::uring::block_on;
 /// Most problems, and most reasons for not being ready.
 const LINES_MAX: usize = 50;
 
-/// Admin address of this process's node.
-static ENDPOINT: Mutex<Option<SocketAddr>> = Mutex::new(None);
+/// Admin address of a node.
+#[derive(Default)]
+struct Endpoint(Mutex<Option<SocketAddr>>);
 
 /// Figures of one node. Groups and shards are in the order of their numbers.
 #[derive(Serialize, Deserialize)]
@@ -74,14 +75,14 @@ pub(super) struct ShardFigures {
 
 impl Figures {
     /// Sets the admin address that this node tells.
-    pub(in crate::daemon) fn tell_endpoint(address: SocketAddr) {
+    pub(in crate::daemon) fn tell_endpoint(engine: &Engine, address: SocketAddr) {
         let address = local_address(address);
-        *ENDPOINT.lock() = Some(address).filter(|at| at.port() != 0);
+        *engine.local::<Endpoint>().0.lock() = Some(address).filter(|at| at.port() != 0);
     }
 
     /// Returns the figures of this node.
     pub(in crate::daemon) fn of(engine: &Engine) -> Result<Self, NoAnswer> {
-        let mut status = with_readiness(engine.status().wait()?);
+        let mut status = with_readiness(engine, engine.status().wait()?);
         status.not_ready.truncate(LINES_MAX);
         // These come after the status, because a copy becomes ready before it gets its vote.
         let awaited_votes = block_on(fitness(engine))?.into_iter().filter_map(|fact| {
@@ -127,7 +128,7 @@ impl Figures {
         let groups = groups.collect();
         let shards = shards.collect();
         let clock = SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs());
-        let endpoint = ENDPOINT.lock().map(|at| at.to_string());
+        let endpoint = engine.local::<Endpoint>().0.lock().map(|at| at.to_string());
         Ok(Self {
             not_ready: status.not_ready,
             warnings,
@@ -137,8 +138,8 @@ impl Figures {
             shards,
             clock,
             endpoint,
-            engines: run_keeper::figures(),
-            s3: figures::status(&health),
+            engines: run_keeper::figures(engine),
+            s3: figures::status(engine, &health),
         })
     }
 

@@ -13,6 +13,7 @@ use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
 use super::verdict::{Verdict, VerdictWord};
 use crate::base::ids::{Nanos, NodeId};
+use crate::base::job::Job;
 use crate::daemon::buckets::{self, BucketRow};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, json, unavailable};
@@ -58,14 +59,16 @@ pub struct NodeRow {
 /// Source of a node's overviews.
 pub(in crate::daemon) struct Gatherer {
     events: Events,
+    _jobs: [Job; 2],
     /// Time at which the latest gathering began, with its document and its verdict.
     latest: Mutex<Option<(Instant, String, VerdictWord)>>,
 }
 
 impl Gatherer {
-    /// Begins to note events, until the node stops.
+    /// Begins to note events, until the node stops or the value is dropped.
     pub(in crate::daemon) fn start(engine: &Engine) -> io::Result<Self> {
-        Ok(Self { events: Events::follow(engine)?, latest: Mutex::default() })
+        let (events, jobs) = Events::follow(engine)?;
+        Ok(Self { events, _jobs: jobs, latest: Mutex::default() })
     }
 
     /// Returns the document of an overview that is newer than the call.

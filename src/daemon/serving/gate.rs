@@ -1,14 +1,14 @@
-//! Latest judgement on this node. A thread renews it when a probe asks, so an idle node does no work for it.
+//! Latest judgement on this node. A job renews it when a probe asks, so an idle node does no work for it.
 
+use std::io;
 use std::net::IpAddr;
-use std::sync::LazyLock;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 use super::balancers::Balancers;
 use super::judge::judge;
+use crate::base::job::{Job, JobSignal};
 use crate::handles::engine::Engine;
 
 /// Age at which a judgement is renewed.
@@ -20,11 +20,17 @@ const USABLE: Duration = Duration::from_secs(60);
 /// Time after which a renewal shows that a core hangs. The questions to silent members end sooner.
 const RENEWAL_TIME: Duration = Duration::from_secs(10);
 
-static GATE: LazyLock<Mutex<Gate>> = LazyLock::new(Mutex::default);
-static RENEWED: Condvar = Condvar::new();
-
+/// Gate of one node.
 #[derive(Default)]
 struct Gate {
+    state: Mutex<State>,
+    renewed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// Signal of the job that renews the judgement. `None` before its start and after its end.
+    job: Option<JobSignal>,
     phase: Phase,
     latest: Option<(Instant, Result<(), String>)>,
     renewing_since: Option<Instant>,
@@ -40,23 +46,35 @@ enum Phase {
     Stopping,
 }
 
-/// Notes that the process has opened its node, for the first time or again.
-pub fn open() {
-    *lock() = Gate::default();
+/// Starts the job that judges the node. Probes fail without it.
+pub fn start(engine: &Engine) -> io::Result<Job> {
+    let own = engine.clone();
+    let job = Job::spawn("ringway-ready", move |signal| {
+        let gate = own.local::<Gate>();
+        while signal.sleep(Duration::MAX) {
+            let is_starting = gate.state.lock().phase == Phase::Starting;
+            let Some(answer) = signal.wait(judge(&own, is_starting)) else { break };
+            gate.renew(answer);
+        }
+        *gate.state.lock() = State { phase: Phase::Stopping, ..State::default() };
+        gate.renewed.notify_all();
+    })?;
+    engine.local::<Gate>().state.lock().job = Some(job.signal().clone());
+    Ok(job)
 }
 
 /// Fails all further probes.
-pub fn begin_stop() {
-    lock().phase = Phase::Stopping;
+pub fn begin_stop(engine: &Engine) {
+    engine.local::<Gate>().state.lock().phase = Phase::Stopping;
 }
 
-pub fn is_stopping() -> bool {
-    lock().phase == Phase::Stopping
+pub fn is_stopping(engine: &Engine) -> bool {
+    engine.local::<Gate>().state.lock().phase == Phase::Stopping
 }
 
 /// Returns whether a load balancer may still send clients here.
-pub fn is_in_a_balancer() -> bool {
-    lock().balancers.may_send(Instant::now())
+pub fn is_in_a_balancer(engine: &Engine) -> bool {
+    engine.local::<Gate>().state.lock().balancers.may_send(Instant::now())
 }
 
 /// Answers a probe, and may block. `from` is `None` at the admin endpoint.
@@ -64,52 +82,41 @@ pub fn is_in_a_balancer() -> bool {
 /// # Errors
 /// The reason why clients should not come here.
 pub fn probe(engine: &Engine, from: Option<IpAddr>) -> Result<(), String> {
-    let mut gate = lock();
-    let is_younger = |gate: &Gate, age| gate.latest.as_ref().is_some_and(|(at, _)| at.elapsed() < age);
-    if gate.phase != Phase::Stopping && gate.renewing_since.is_none() && !is_younger(&gate, FRESH) {
-        let began = Instant::now();
-        let engine = engine.clone();
-        let thread = thread::Builder::new().name("ringway-ready".to_owned());
-        thread
-            .spawn(move || renew(&engine, began))
-            .map_err(|error| format!("cannot start a thread: {error}"))?;
-        gate.renewing_since = Some(began);
+    let gate = engine.local::<Gate>();
+    let mut state = gate.state.lock();
+    let is_younger = |state: &State, age| state.latest.as_ref().is_some_and(|(at, _)| at.elapsed() < age);
+    if state.phase != Phase::Stopping && state.renewing_since.is_none() && !is_younger(&state, FRESH) {
+        state.job.as_ref().ok_or("the node starts")?.wake();
+        state.renewing_since = Some(Instant::now());
     }
-    if let Some(began) = gate.renewing_since {
-        let time = if is_younger(&gate, USABLE) { PATIENCE } else { RENEWAL_TIME };
+    if let Some(began) = state.renewing_since {
+        let time = if is_younger(&state, USABLE) { PATIENCE } else { RENEWAL_TIME };
         let left = time.saturating_sub(began.elapsed());
-        RENEWED.wait_while_for(&mut gate, |gate| gate.renewing_since == Some(began), left);
+        gate.renewed.wait_while_for(&mut state, |state| state.renewing_since == Some(began), left);
     }
-    let hangs = gate.renewing_since.is_some_and(|began| began.elapsed() >= RENEWAL_TIME);
-    let answer = match &gate.latest {
-        _ if gate.phase == Phase::Stopping => Err("the node stops".to_owned()),
+    let hangs = state.renewing_since.is_some_and(|began| began.elapsed() >= RENEWAL_TIME);
+    let answer = match &state.latest {
+        _ if state.phase == Phase::Stopping => Err("the node stops".to_owned()),
         Some((_, answer)) if !hangs => answer.clone(),
         Some(_) | None => Err("a core of the node does not answer".to_owned()),
     };
-    gate.balancers.note(from, answer.is_ok(), Instant::now());
+    state.balancers.note(from, answer.is_ok(), Instant::now());
     answer
 }
 
-fn renew(engine: &Engine, began: Instant) {
-    let is_starting = lock().phase == Phase::Starting;
-    let answer = judge(engine, is_starting);
-    let mut gate = lock();
-    // The process may have opened its node again meanwhile.
-    if gate.renewing_since.take_if(|since| *since == began).is_none() {
-        return;
+impl Gate {
+    fn renew(&self, answer: Result<(), String>) {
+        let mut state = self.state.lock();
+        match &answer {
+            _ if state.latest.as_ref().is_some_and(|(_, before)| *before == answer) => {}
+            Ok(()) => tracing::info!("the node is ready for clients"),
+            Err(why) => tracing::info!("the node is not ready for clients: {why}"),
+        }
+        if answer.is_ok() && state.phase == Phase::Starting {
+            state.phase = Phase::Serving;
+        }
+        state.latest = Some((Instant::now(), answer));
+        state.renewing_since = None;
+        self.renewed.notify_all();
     }
-    match &answer {
-        _ if gate.latest.as_ref().is_some_and(|(_, before)| *before == answer) => {}
-        Ok(()) => tracing::info!("the node is ready for clients"),
-        Err(why) => tracing::info!("the node is not ready for clients: {why}"),
-    }
-    if answer.is_ok() && gate.phase == Phase::Starting {
-        gate.phase = Phase::Serving;
-    }
-    gate.latest = Some((Instant::now(), answer));
-    RENEWED.notify_all();
-}
-
-fn lock() -> MutexGuard<'static, Gate> {
-    GATE.lock()
 }

@@ -8,7 +8,6 @@ use crate::handles::engine::Engine;
 use crate::handles::serving::fitness;
 use crate::node::fitness::Fitness;
 use crate::shard::types::duties::{ClusterMember, ClusterReport};
-use crate::uring::block_on;
 
 /// Problems with which a voter takes no entries of a group.
 const NO_VOTE: [ProblemKind; 4] =
@@ -23,16 +22,16 @@ pub fn takes_no_entries(member: &ClusterMember, group: u32) -> bool {
 }
 
 /// Fails with the reason why clients should not come here. The other members are asked only if a group stalls.
-pub(super) fn judge(engine: &Engine, is_starting: bool) -> Result<(), String> {
-    let look = || block_on(fitness(engine)).map_err(|error| error.to_string());
-    let mut facts = look()?;
+pub(super) async fn judge(engine: &Engine, is_starting: bool) -> Result<(), String> {
+    let ask = async || fitness(engine).await.map_err(|error| error.to_string());
+    let mut facts = ask().await?;
     judge_alone(engine, &facts, is_starting)?;
     if !facts.iter().any(|fact| matches!(fact, Fitness::Stalled { .. })) {
         return Ok(());
     }
-    let cluster = engine.admin().cluster().wait().map_err(|error| error.to_string())?;
+    let cluster = engine.admin().cluster().await.map_err(|error| error.to_string())?;
     // A silent member delays the report by seconds.
-    facts = look()?;
+    facts = ask().await?;
     judge_alone(engine, &facts, is_starting)?;
     judge_stalls(&facts, &cluster, is_starting)
 }
@@ -65,7 +64,7 @@ fn judge_alone(engine: &Engine, facts: &[Fitness], is_starting: bool) -> Result<
             | Fitness::Writer => {}
         }
     }
-    match lacking_last_cut().into_iter().find(|shard| waits_for(*shard)) {
+    match lacking_last_cut(engine).into_iter().find(|shard| waits_for(*shard)) {
         Some(shard) => Err(format!("the node starts: the directory of shard {shard} lacks the last cut")),
         None => Ok(()),
     }

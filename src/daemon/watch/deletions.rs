@@ -32,8 +32,9 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Time for files that have to be fetched again, unless a request gives one.
 const DISCARD_TIME: Duration = Duration::from_secs(60);
 
-/// Watched directories of this process's node, by shard.
-static DIRECTORIES: Mutex<BTreeMap<u32, Arc<Directory>>> = Mutex::new(BTreeMap::new());
+/// Watched directories of a node, by shard.
+#[derive(Default)]
+struct Directories(Mutex<BTreeMap<u32, Arc<Directory>>>);
 
 /// Part of a watcher that requests use too.
 pub(super) struct Directory {
@@ -136,13 +137,19 @@ impl DeletionsReport {
 
 impl Directory {
     /// Makes a directory known to requests, with the hold that an earlier start has recorded.
-    pub(super) fn open(shard: u32, rules: Rules, record: &Path, outlines: Outlines) -> Arc<Self> {
+    pub(super) fn open(
+        engine: &Engine,
+        shard: u32,
+        rules: Rules,
+        record: &Path,
+        outlines: Outlines,
+    ) -> Arc<Self> {
         // Without the record, the watcher judges the missing files again.
         let hold = fs::read(record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let hold = Mutex::new(hold.unwrap_or_default());
         let outlines = Mutex::new(outlines);
         let directory = Arc::new(Self { rules, leaving: Leaving::default(), hold, outlines });
-        DIRECTORIES.lock().insert(shard, Arc::clone(&directory));
+        engine.local::<Directories>().0.lock().insert(shard, Arc::clone(&directory));
         directory
     }
 
@@ -150,12 +157,12 @@ impl Directory {
         self.hold.lock()
     }
 
-    pub(super) fn all() -> BTreeMap<u32, Arc<Self>> {
-        DIRECTORIES.lock().clone()
+    pub(super) fn all(engine: &Engine) -> BTreeMap<u32, Arc<Self>> {
+        engine.local::<Directories>().0.lock().clone()
     }
 
-    fn of(shard: u32) -> Option<Arc<Self>> {
-        DIRECTORIES.lock().get(&shard).cloned()
+    fn of(engine: &Engine, shard: u32) -> Option<Arc<Self>> {
+        engine.local::<Directories>().0.lock().get(&shard).cloned()
     }
 
     /// Confirms the deletions that are held now, and waits until they are committed.
@@ -196,15 +203,15 @@ impl Hold {
 }
 
 /// Returns whether this node registers the files of a shard one by one.
-pub(crate) fn is_watched(shard: u32) -> bool {
-    Directory::of(shard).is_some()
+pub(crate) fn is_watched(engine: &Engine, shard: u32) -> bool {
+    Directory::of(engine, shard).is_some()
 }
 
 /// Answers a request about held deletions.
 pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
     let shard = args.shard;
     let within = Duration::from_millis(args.timeout_millis);
-    let directory = Directory::of(shard).ok_or_else(|| {
+    let directory = Directory::of(engine, shard).ok_or_else(|| {
         (404, format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
     })?;
     if args.cut.is_some() {
@@ -245,7 +252,7 @@ fn discard_within(
     selects: &dyn Fn(&str) -> bool,
     within: Duration,
 ) -> Result<MissingFiles, Refusal> {
-    let Some(directory) = Directory::of(shard) else { return Ok(MissingFiles::default()) };
+    let Some(directory) = Directory::of(engine, shard) else { return Ok(MissingFiles::default()) };
     let shard = engine.shard(ShardId(shard)).map_err(not_found)?;
     directory.hold().confirmed.retain(|path| !selects(path));
     let mut paths = Vec::new();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::deletions::Directory;
+use crate::handles::engine::Engine;
 
 /// Quiet time while the node is about to leave. A file that has just landed is still told from the engine's.
 pub(super) const QUIET: Duration = Duration::from_secs(1);
@@ -40,9 +41,9 @@ impl Leaving {
 }
 
 /// Waits until no watched directory has a file that is not registered. Names one when the time is over.
-pub fn register_closed_files(within: Duration) -> Result<(), String> {
+pub fn register_closed_files(engine: &Engine, within: Duration) -> Result<(), String> {
     let began = Instant::now();
-    let directories = Directory::all();
+    let directories = Directory::all(engine);
     directories.values().for_each(|directory| directory.leaving.with(|state| state.asked = Some(began)));
     for (shard, directory) in directories {
         loop {

@@ -5,16 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::fs;
 use std::io::{self, Read};
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use serde::{Deserialize, Serialize};
 
 use super::BARRIER_TIMEOUT;
 use super::folder_modes::close_folders;
 use crate::base::ids::{NodeId, ShardId};
+use crate::base::job::Job;
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::flows::cuts;
 use crate::handles::engine::Engine;
@@ -72,19 +74,21 @@ pub(super) struct Outlines {
     reporter: ProblemReporter,
 }
 
-/// Lands the outlines of the shards that no watcher looks after, until the node stops.
-pub(super) fn start(engine: &Engine, watched: &BTreeSet<u32>) -> io::Result<()> {
+/// Starts the job that lands the outlines of the shards without a watcher.
+pub(super) fn start(engine: &Engine, watched: &BTreeSet<u32>) -> io::Result<Job> {
     let ids = (0..engine.config().shards).filter(|id| !watched.contains(id));
     let shards = ids.filter_map(|id| engine.shard(ShardId(id)).ok());
     let mut all: Vec<Outlines> = shards.map(|shard| Outlines::new(engine, shard, false)).collect();
     let engine = engine.clone();
-    let run = move || {
-        while !all.is_empty() && !matches!(engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
-            all.iter_mut().for_each(|outlines| _ = outlines.follow());
-            thread::sleep(pause_for(all.len()));
+    Job::periodic("ringway-outline", pause_for(all.len()), move |signal| {
+        if all.is_empty() || matches!(signal.wait(engine.admin().heard()), Some(Err(NoAnswer::Stopped))) {
+            return ControlFlow::Break(());
         }
-    };
-    thread::Builder::new().name("ringway-outline".to_owned()).spawn(run).map(drop)
+        for outlines in all.iter_mut().take_while(|_| !signal.is_stopped()) {
+            outlines.follow();
+        }
+        ControlFlow::Continue(())
+    })
 }
 
 fn pause_for(count: usize) -> Duration {

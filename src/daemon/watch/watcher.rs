@@ -1,10 +1,11 @@
 //! Loop of a watched directory: scans it when it may have changed, and reports each file that is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{fs, io, mem, thread};
+use std::{fs, io, mem};
 
 use super::busy::Busy;
 use super::damage::Damage;
@@ -20,6 +21,7 @@ use super::records::{HeldRecord, Memory, memory_file};
 use super::scan::{Modes, Scan, Scanner, changed_at};
 use crate::base::config::NodeConfig;
 use crate::base::ids::ShardId;
+use crate::base::job::Job;
 use crate::base::problems::{Problem, ProblemReporter};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::presets;
@@ -85,15 +87,16 @@ pub(super) struct Watcher {
     pub(super) looked_up: Option<Instant>,
 }
 
-/// Watches directories until the node stops, each on a thread of its own.
-pub fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
-    outlines::start(engine, &watched.iter().map(|one| one.shard).collect())?;
+/// Starts a job for each watched directory, and one for the outlines of the other shards. A commit waits for its
+/// time-out, unless the node is shut down.
+pub fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<Vec<Job>> {
+    let mut jobs = vec![outlines::start(engine, &watched.iter().map(|one| one.shard).collect())?];
     for one in watched {
-        let watcher = Watcher::new(engine, one)?;
+        let mut watcher = Watcher::new(engine, one)?;
         let reporter = engine.problem_reporter();
-        thread::Builder::new().name("ringway-watch".to_owned()).spawn(move || watcher.run(&reporter))?;
+        jobs.push(Job::periodic("ringway-watch", LOOK_INTERVAL, move |_| watcher.poll(&reporter))?);
     }
-    Ok(())
+    Ok(jobs)
 }
 
 /// Returns the shards whose directories this node has watched, and no longer watches, each with its record.
@@ -129,7 +132,7 @@ impl Watcher {
         let (memory, known) = Memory::load(root, ShardId(id));
         let shard = engine.shard(ShardId(id)).map_err(io::Error::other)?;
         let file = root.join(format!("held-deletions-{id:04}.json"));
-        let directory = Directory::open(id, rules, &file, Outlines::new(engine, shard.clone(), true));
+        let directory = Directory::open(engine, id, rules, &file, Outlines::new(engine, shard.clone(), true));
         let stored = directory.hold().clone();
         Ok(Self {
             engine: engine.clone(),
@@ -160,14 +163,15 @@ impl Watcher {
         })
     }
 
-    fn run(mut self, reporter: &ProblemReporter) {
+    fn poll(&mut self, reporter: &ProblemReporter) -> ControlFlow<()> {
         // A shard that is not open may come back, so only the node's answer counts.
-        while !matches!(self.engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
-            if let Some(problems) = self.look() {
-                reporter.set(problems.into_iter().map(|problem| problem.in_shard(self.shard.id())));
-            }
-            thread::sleep(LOOK_INTERVAL);
+        if matches!(self.engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
+            return ControlFlow::Break(());
         }
+        if let Some(problems) = self.look() {
+            reporter.set(problems.into_iter().map(|problem| problem.in_shard(self.shard.id())));
+        }
+        ControlFlow::Continue(())
     }
 
     /// Follows the nodes that have watched the directory before.

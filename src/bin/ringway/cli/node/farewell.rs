@@ -14,11 +14,12 @@ const LOOK: Duration = Duration::from_millis(20);
 
 /// Hands the node's work over, and waits for balancers and answers. The stop `began` at its signal.
 pub(super) fn see_clients_off(engine: &Engine, s3: Option<&Server>, began: Instant) {
-    if s3.is_none() && !serving::is_in_a_balancer() {
+    if s3.is_none() && !serving::is_in_a_balancer(engine) {
         return;
     }
     serving::hand_over(engine);
-    let is_needed = || serving::is_in_a_balancer() || figures::work().has_long_request(began.elapsed());
+    let is_needed =
+        || serving::is_in_a_balancer(engine) || figures::work(engine).has_long_request(began.elapsed());
     if is_needed() {
         tracing::info!("the node stops when its clients have left; a second signal ends it at once");
         wait_while(began, is_needed);
@@ -26,7 +27,7 @@ pub(super) fn see_clients_off(engine: &Engine, s3: Option<&Server>, began: Insta
         serving::hand_over(engine);
     }
     s3.into_iter().for_each(Server::close);
-    wait_while(began, || figures::work().oldest_request_millis.is_some());
+    wait_while(began, || figures::work(engine).oldest_request_millis.is_some());
 }
 
 fn wait_while(began: Instant, holds: impl Fn() -> bool) {

@@ -125,7 +125,7 @@ fn run_once(
     let timeouts = loaded.changeable.timeouts;
     block_on(engine.admin().set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
-    serving::open();
+    let mut jobs = vec![serving::start(&engine)?];
     let s3 = read.s3.clone().map(|rules| serve_s3(&engine, rules)).transpose()?;
     let s3_address = s3.as_ref().map(|server| server.address().to_string());
     let running = Running::new(&args.config, engine.clone(), Arc::clone(&rules), s3, loaded.changeable, read);
@@ -134,15 +134,15 @@ fn run_once(
         let running = Arc::downgrade(&running);
         Box::new(move || running.upgrade().ok_or("the node is stopping")?.reload())
     });
-    names::follow(engine.clone(), loaded.names)?;
+    jobs.extend(names::follow(engine.clone(), loaded.names)?);
     start::compare_copies(engine.clone(), loaded.copies)?;
-    watch::start(&engine, loaded.register)?;
+    jobs.extend(watch::start(&engine, loaded.register)?);
     let keepers = cuts::start(&engine, loaded.cuts)?;
     let runs = run_keeper::start(&engine, elsewhere::RUNS)?;
-    runners::admit(&loaded.engines);
+    runners::admit(&engine, &loaded.engines);
     elsewhere::serve(engine.clone())?;
-    keys::compare_files(engine.clone())?;
-    buckets::expire(engine.clone())?;
+    jobs.extend(keys::compare_files(engine.clone())?);
+    jobs.push(buckets::expire(engine.clone())?);
     let names = loaded.admin_names;
     let admin = loaded.admin.map(|address| serve_admin(address, names, &engine, &rules)).transpose()?;
     let ready = Ready {
@@ -163,9 +163,12 @@ fn run_once(
     drop(runs);
     drop(keepers);
     drop(running);
+    jobs.iter().for_each(|job| job.signal().stop());
     // The engine stops first, so that the admin endpoint can answer the requests that still wait for it.
     engine.shut_down();
     let hosted = executors.join().map_err(Failure::failed);
+    // The stop of the engine has ended the calls in which these jobs may wait.
+    drop(jobs);
     drop(admin);
     systemd::closed();
     outcome(ended.and_then(|ended| hosted.map(|()| ended)), finished)
@@ -189,7 +192,7 @@ fn open(
 /// Ends the work for engines and clients, while the node still runs. `end` is `None` after a failure.
 fn finish(running: &Running, end: Option<End>) -> Result<(), Failure> {
     let began = Instant::now();
-    serving::begin_stop();
+    serving::begin_stop(running.engine());
     if matches!(end, Some(End::Stopped) | None) {
         systemd::stopping();
     }
