@@ -56,10 +56,10 @@ pub mod config {
 
 /// Copies of a directory between two hosts without a cluster, as by `ringway serve` and `ringway pull`.
 pub mod copy {
-    pub use crate::embed::commands::{ServeOptions, pull_secured, serve_renewing};
+    pub use crate::embed::copy::{ServeOptions, pull_secured, serve_renewing};
+    pub use crate::flows::directory::left_out::{LeftOut, LeftOutReason};
+    pub use crate::flows::directory::path_filter::{PathFilter, PatternError};
     pub use crate::flows::pull::digest_directory::DigestProgress;
-    pub use crate::flows::pull::left_out::{LeftOut, LeftOutReason};
-    pub use crate::flows::pull::path_filter::{PathFilter, PatternError};
     pub use crate::flows::pull::report::{
         FileFailure, PlannedFile, PullError, PullOptions, PullOutcome, PullPlan, PullProgress, PullReport,
         PullRequest,
@@ -72,7 +72,7 @@ pub mod directory {
     pub use crate::embed::directory::{
         CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule,
     };
-    pub use crate::flows::pull::walk::{Facts, SkipReason, Skipped};
+    pub use crate::flows::directory::walk::{Facts, SkipReason, Skipped};
 }
 
 /// Duties and leases of the members' engines, and the routing of requests by them.

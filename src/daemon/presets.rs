@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 
 use crate::flows::cuts::Patterns;
-use crate::flows::pull::path_filter::PathFilter;
+use crate::flows::directory::path_filter::PathFilter;
 
 /// Most names of a directory that are compared with the signs of the engines.
 const NAMES_MAX: usize = 100_000;

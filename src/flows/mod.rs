@@ -2,6 +2,8 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `directory` | reads plain directories for the other jobs |
+//! | `cut_format` | reads and writes the stored form of cuts |
 //! | `pull` | copies a directory between two hosts, without a cluster |
 //! | `cuts` | replicates the directory of an engine that knows nothing of Ringway (D41) |
 //! | `backup` | makes backups as plain files, and restores them (D35) |
@@ -10,7 +12,9 @@
 
 #[cfg(feature = "backup")]
 pub(crate) mod backup;
+pub(crate) mod cut_format;
 pub(crate) mod cuts;
+pub(crate) mod directory;
 mod migrate;
 pub(crate) mod pull;
 pub(crate) mod undelete;

@@ -7,7 +7,7 @@ use super::source::{Source, inline_modules, words};
 use super::{none, product, read};
 
 /// Folders that do not use a module, although it stands below them or beside them.
-const APART: [(&str, &[&str]); 10] = [
+const APART: [(&str, &[&str]); 11] = [
     ("src/state/", &["uring"]),
     ("src/store/segment/", &["state", "store::records", "store::blocking"]),
     ("src/store/records/", &["state", "store::segment", "store::blocking"]),
@@ -16,7 +16,8 @@ const APART: [(&str, &[&str]); 10] = [
     ("src/net/transfer/", &["state::cluster"]),
     ("src/raft/", &["store::segment", "store::blocking", "net::transfer"]),
     ("src/flows/pull/", &["raft", "state::cluster", "handles"]),
-    ("src/flows/cuts/", &["raft", "net"]),
+    ("src/flows/cuts/", &["raft", "net", "flows::pull"]),
+    ("src/flows/directory/", &["raft", "state::cluster", "handles"]),
     ("src/api/capi/", &["uring", "state", "store", "net", "raft", "shard", "node", "handles", "flows"]),
 ];
 

@@ -10,7 +10,7 @@ pub use crate::base::limits::{
 };
 pub use crate::base::log_target::FIXED_LOG_TARGETS;
 pub use crate::base::problems::{name_config_file, remedy_of_shards, remedy_pattern};
-pub use crate::flows::pull::walk::{Found, Walk, walk, walk_readable};
+pub use crate::flows::directory::walk::{Found, Walk, walk, walk_readable};
 pub use crate::flows::undelete::{restore_folders, watchers};
 pub use crate::handles::custody::{
     doubt_files, leave_files_to_engine, removed_files, returned_files, watch_files,
@@ -60,6 +60,7 @@ pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 
 /// Replication of an unchanged engine's directory.
 pub mod cuts {
+    pub use crate::flows::cut_format::saved::{StoredContent, StoredCut};
     pub use crate::flows::cuts::*;
 }
 

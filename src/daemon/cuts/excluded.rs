@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::flows::cuts::Rules;
-use crate::flows::pull::walk::walk_readable;
+use crate::flows::directory::walk::walk_readable;
 use crate::store::segment::is_cut_file;
 
 /// Pause between two counts, and the further pause for each file, which is some hundred times the cost of its check.

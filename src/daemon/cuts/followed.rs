@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::base::ids::{NodeId, ShardId};
 use crate::daemon::presets;
 use crate::flows::cuts::tell_followed;
-use crate::flows::pull::walk::walk_readable;
+use crate::flows::directory::walk::walk_readable;
 use crate::handles::shard::Shard;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::store::segment::is_cut_file;

@@ -18,7 +18,7 @@ use crate::base::job::JobSignal;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::watch::Notifications;
 use crate::flows::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, Source, keep};
-use crate::flows::pull::path_filter::PathFilter;
+use crate::flows::directory::path_filter::PathFilter;
 use crate::handles::engine::Engine;
 
 /// Interval of the walks that find the changes without a notification, such as writes through a mapping.

@@ -7,7 +7,7 @@ use super::plan::{Manifest, Planned, RETRY, Registered, in_order};
 use super::scan::{Scan, changed_at, facts};
 use super::watcher::{Watcher, wall_clock};
 use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT};
-use crate::flows::pull::walk::Facts;
+use crate::flows::directory::walk::Facts;
 use crate::handles::custody::removed_files;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::store::segment::{Attributes, FolderModes, is_cut_file};

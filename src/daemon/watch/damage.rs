@@ -9,7 +9,7 @@ use std::fs;
 use super::COMMIT_TIMEOUT;
 use crate::base::ids::Digest;
 use crate::base::problems::{Problem, ProblemKind};
-use crate::flows::pull::walk::Facts;
+use crate::flows::directory::walk::Facts;
 use crate::handles::shard::Shard;
 use crate::store::blocking::digests::tree_digest;
 

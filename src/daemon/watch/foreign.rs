@@ -7,7 +7,7 @@ use super::problems::not_registered;
 use super::scan::{Known, Scan, facts};
 use crate::base::ids::Digest;
 use crate::base::problems::Problem;
-use crate::flows::pull::walk::Facts;
+use crate::flows::directory::walk::Facts;
 use crate::handles::shard::Shard;
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::lookup::SegmentFilter;

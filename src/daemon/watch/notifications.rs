@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::mount_table::MountTable;
 use crate::flows::cuts::Changes;
-use crate::flows::pull::path_filter::PathFilter;
+use crate::flows::directory::path_filter::PathFilter;
 use crate::state::growing_rules::is_log_file;
 
 /// Types in statfs(2) of the file systems that only this host changes: ext4, XFS, btrfs, F2FS, bcachefs, ZFS, tmpfs and

@@ -18,7 +18,7 @@ use super::folder_modes::close_folders;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::job::Job;
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
-use crate::flows::cuts;
+use crate::flows::cut_format::saved::has_cuts;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
@@ -239,7 +239,7 @@ impl Outlines {
     }
 
     fn land(&mut self) -> Result<Vec<Problem>, Failure> {
-        if cuts::has_cuts(&self.shard) == Ok(true) {
+        if has_cuts(&self.shard) == Ok(true) {
             // The keeper of the cuts looks after all names now.
             return self.remember(|memory| *memory = Memory::default()).map(|()| Vec::new());
         }

@@ -25,9 +25,9 @@ use crate::base::job::Job;
 use crate::base::problems::{Problem, ProblemReporter};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::presets;
-use crate::flows::cuts;
+use crate::flows::cut_format::saved::has_cuts;
 use crate::flows::cuts::Rules;
-use crate::flows::pull::walk::Facts;
+use crate::flows::directory::walk::Facts;
 use crate::handles::custody::{doubt_files, leave_files_to_engine, watch_files};
 use crate::handles::duties::known_bucket_shards;
 use crate::handles::engine::Engine;
@@ -220,7 +220,7 @@ impl Watcher {
             // The node removes the files that it had fetched.
             self.plan.missing.clear();
             problems.push(nothing_registered(&ChangeError::Elsewhere(holders)));
-        } else if cuts::has_cuts(&self.shard) == Ok(true) {
+        } else if has_cuts(&self.shard) == Ok(true) {
             let remedy =
                 "give the section `[register.N]` the `engine` or `markers` of the other nodes, or remove it";
             problems.push(not_registered("the shard is replicated as cuts", remedy));

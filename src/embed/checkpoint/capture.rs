@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::active::{ActiveFile, CaptureMode, Frozen};
 use crate::base::limits::CHECKPOINT_PIECE_BYTES;
 use crate::base::log_target;
-use crate::flows::pull::walk::Facts;
+use crate::flows::directory::walk::Facts;
 use crate::shard::Captured;
 use crate::shard::types::checkpoint::CheckpointError;
 use crate::store::segment::captured_name;

@@ -20,7 +20,7 @@ use crate::base::buckets::{bucket_of, describes_bucket};
 use crate::base::ids::ShardId;
 use crate::base::problems::ProblemKind;
 use crate::flows::backup::claims;
-use crate::flows::cuts::saved::is_head;
+use crate::flows::cut_format::saved::is_head;
 use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::shard::types::change::NewSegment;
 use crate::state::manifest::RESERVED_COMPONENT;

@@ -9,7 +9,7 @@ use super::directory::{Backups, other_content};
 use super::document::{Document, Entry, ShardPart};
 use super::report::{BackupGap, GapKind};
 use crate::base::digest::{TreeAndFlat, TreeHasher};
-use crate::flows::cuts::saved::{StoredContent, StoredCut, is_piece};
+use crate::flows::cut_format::saved::{StoredContent, StoredCut, is_piece};
 use crate::store::blocking::digests::{each_chunk_of, kernel, open_regular, tree_digest_of};
 use crate::store::blocking::direct::DirectFile;
 use crate::store::blocking::outline::{Outline, Shape};

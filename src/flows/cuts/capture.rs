@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 use super::files::{clear_private, copy, is_absent, present};
-use super::format::{Content, Entry, Piece};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::listing::{Seen, UNREADABLE};
@@ -15,6 +14,7 @@ use super::rules::{Class, Rank};
 use super::tenure::Tenure;
 use super::trouble::{EXCLUDE, IN_PLACE, Trouble, on};
 use crate::base::broken::{self, Broken};
+use crate::flows::cut_format::format::{Content, Entry, Piece};
 use crate::store::blocking::paths::split;
 
 /// Private folder of the pieces that are not registered yet.
@@ -54,11 +54,9 @@ impl Captured {
     }
 }
 
-impl Piece {
-    /// Returns the private path. It has the name of the segment, so that its folder can become the hidden one.
-    pub(super) fn captured_path(&self, of: &str) -> String {
-        format!("{CAPTURED}/{}", split(&self.path(of)).1)
-    }
+/// Returns the private path of a piece. It has the name of the segment, so that its folder can become the hidden one.
+pub(super) fn captured_path(piece: &Piece, of: &str) -> String {
+    format!("{CAPTURED}/{}", split(&piece.path(of)).1)
 }
 
 impl<H: Host> Keeper<H> {
@@ -197,7 +195,7 @@ impl<H: Host> Keeper<H> {
             }
             if !keeps_grown || seen != Seen::Grown {
                 pieces.extend(
-                    tenure.captured.remove(&path).and_then(|one| Some(one.new?.captured_path(&path))),
+                    tenure.captured.remove(&path).and_then(|one| Some(captured_path(&one.new?, &path))),
                 );
             }
         }
@@ -290,7 +288,7 @@ impl<H: Host> Keeper<H> {
         self.note_writers(path, file, lineage != id)?;
         let disk = self.host.disk();
         if piece.bytes > 0 {
-            let name = piece.captured_path(path);
+            let name = captured_path(&piece, path);
             let may_link = !is_appended
                 && !captured.is_provisional
                 && !self.rules.is_rewritten(path)

@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::rc::Rc;
 
-use super::capture::{CAPTURED, COPIED_BYTES_MAX, Captured};
-use super::control::CutSummary;
+use super::capture::{CAPTURED, COPIED_BYTES_MAX, Captured, captured_path};
 use super::files::{have_folder, may_move_folder, present};
-use super::format::{Basis, Content, Entry, Head, Id, Keeping, Record, Step};
 use super::garbage::{Cause, REPLACED};
 use super::host::{At, Disk, Host, Kind};
 use super::keeper::{Keeper, RETRY};
@@ -21,6 +19,7 @@ use crate::base::ids::Nanos;
 use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::base::log_target;
 use crate::base::wire::encode_value;
+use crate::flows::cut_format::format::{Basis, Content, CutSummary, Entry, Head, Id, Keeping, Record, Step};
 use crate::handles::files::FileChanges;
 use crate::shard::types::change::{Change, ChangeError, Durability, NewSegment};
 use crate::shard::types::condition::Condition;
@@ -154,7 +153,7 @@ impl<H: Host> Keeper<H> {
             let hidden = piece.path(path);
             tenure.useless.insert(hidden.clone());
             if !is_moved {
-                disk.rename(At::Private(&piece.captured_path(path)), At::Directory(&hidden))
+                disk.rename(At::Private(&captured_path(piece, path)), At::Directory(&hidden))
                     .map_err(on(path))?;
             }
             let mut segment =

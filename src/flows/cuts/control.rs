@@ -6,7 +6,8 @@ use std::task::Waker;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::base::ids::{Nanos, NodeId};
+use crate::base::ids::Nanos;
+use crate::flows::cut_format::format::CutSummary;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::shard::types::duties::{DutyChange, DutyError};
@@ -14,17 +15,6 @@ use crate::shard::types::reply::{NoAnswer, Replier, Reply, reply};
 
 /// Most requests that wait for a keeper.
 const REQUESTS_MAX: usize = 1024;
-
-/// Committed cut.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CutSummary {
-    /// Number of the cut in its shard, from 1.
-    pub number: u64,
-    /// Node that has made the cut.
-    pub node: NodeId,
-    /// Time of the cut by that node's clock, in nanoseconds since 1970.
-    pub time: i128,
-}
 
 /// State of a directory on this node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use super::format::{Entry, Head};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::memory::Known;
@@ -15,6 +14,7 @@ use super::rules::Class;
 use super::trouble::Trouble;
 use crate::base::ids::Nanos;
 use crate::base::log_target;
+use crate::flows::cut_format::format::{Entry, Head};
 
 /// Interval at which the copies are compared with their pieces.
 const VERIFY_INTERVAL: Nanos = Nanos::from_secs(24 * 3600);

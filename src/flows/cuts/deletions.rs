@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::control::{CutAnswer, CutRequest, Shown};
-use super::format::{Content, Entry, Head, Keeping};
 use super::garbage::Cause;
 use super::host::{Host, Kind};
 use super::keeper::Keeper;
@@ -15,6 +14,7 @@ use super::tenure::Tenure;
 use super::trouble::{RESTORE, Trouble};
 use crate::base::ids::ShardId;
 use crate::base::log_target;
+use crate::flows::cut_format::format::{Content, Entry, Head, Keeping};
 use crate::store::blocking::paths::folders;
 
 /// Result of an operator's requests, which are answered after the next cut.

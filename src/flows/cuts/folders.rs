@@ -5,13 +5,13 @@ use std::io;
 use std::path::Path;
 
 use super::files::{may_move_folder, staged_path};
-use super::format::Content;
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
 use super::naming::name_staged;
 use super::rules::Class;
 use super::stage::{Staged, give_attributes};
 use super::trouble::{Trouble, on};
+use crate::flows::cut_format::format::Content;
 use crate::store::blocking::landing::Names;
 use crate::store::blocking::paths::{below, entries_below, folders, parent};
 

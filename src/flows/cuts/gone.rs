@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::format::Entry;
 use super::host::{Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::listing::UNREADABLE;
 use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::{EXCLUDE, RESTORE, Trouble};
+use crate::flows::cut_format::format::Entry;
 use crate::store::blocking::paths::folders;
 
 impl<H: Host> Keeper<H> {

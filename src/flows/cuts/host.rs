@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::files::present;
 use crate::base::ids::Nanos;
-use crate::flows::pull::path_filter::PathFilter;
+use crate::flows::directory::path_filter::PathFilter;
 
 /// Fewest files that share a call of the core, or the rename of their folder. Either has a cost of its own, and a small
 /// cut would often ask for pieces that are still on their way.

@@ -8,7 +8,6 @@ use std::{io, mem};
 
 use super::control::CutRequest;
 use super::files::{copy, have_folder, present, staged_path};
-use super::format::{Content, Entry, Head, Keeping};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::memory::Position;
@@ -19,6 +18,7 @@ use super::stage::{Staged, give_attributes, seal};
 use super::trouble::{Trouble, on, on_memory, on_path};
 use crate::base::broken::{self, Broken};
 use crate::base::log_target;
+use crate::flows::cut_format::format::{Content, Entry, Head, Keeping};
 use crate::shard::types::lookup::SegmentInfo;
 use crate::store::blocking::landing::Names;
 use crate::store::blocking::paths::{below, folders};

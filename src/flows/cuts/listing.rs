@@ -317,9 +317,9 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
+    use crate::flows::cut_format::format::Patterns;
     use crate::flows::cuts::local::LocalDisk;
-    use crate::flows::cuts::rules::Patterns;
-    use crate::flows::pull::path_filter::PathFilter;
+    use crate::flows::directory::path_filter::PathFilter;
 
     /// Directory `data` in `top`. Its engine puts `top/next` in the place of `a/b`, just before `a` gets its watch.
     struct Replacing {

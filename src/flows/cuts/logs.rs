@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use super::capture::Captured;
-use super::format::{Entry, Step};
 use super::host::{At, Disk, Host, Kind};
 use super::keeper::Keeper;
 use super::loss::RECENT;
 use super::rules::Class;
 use super::tenure::Tenure;
 use crate::base::ids::Nanos;
+use crate::flows::cut_format::format::{Entry, Step};
 use crate::store::blocking::paths::{join, parent};
 
 /// Most logs that are open, and most deleted ones that a new chain of records repeats.

@@ -1,25 +1,15 @@
-//! Measure of a loss of files, for cuts and for watched directories, and the losses of the recent cuts. Pure.
+//! Losses of the recent cuts. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::format::Head;
 use crate::base::ids::Nanos;
+use crate::flows::cut_format::format::Head;
+use crate::flows::directory::loss::Loss;
 
-/// Size below which a single file is no large loss.
-const SINGLE_BYTES_MIN: u128 = 1 << 20;
 /// Time for which a former cut can still be kept. It is shorter than the time for which its segments stay.
 pub(super) const RECENT: Nanos = Nanos::from_secs(55);
 /// Cuts between two searches for paths that no recent cut lacks.
 const PRUNE_CUTS: u64 = 64;
-
-/// Files that a directory has lost.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Loss {
-    /// Sum of their sizes.
-    pub bytes: u128,
-    /// Number of the files.
-    pub files: u64,
-}
 
 /// Recent cut whose successor has lost files. The losses of later cuts add up, so a slow removal shows too.
 #[derive(Clone, Copy, Debug)]
@@ -41,35 +31,6 @@ pub(super) struct Formers {
     /// Number of the first cut that had the file, for each file that is newer than the oldest of `cuts`. The loss of a
     /// file counts only for the cuts that had it. A file without an entry is in all of `cuts`.
     first_cuts: BTreeMap<String, u64>,
-}
-
-impl Loss {
-    /// Time in nanoseconds within which deletions count as one loss.
-    pub const WINDOW: i128 = 15 * 60 * 1_000_000_000;
-
-    /// Returns the loss of files with these sizes.
-    pub fn of(sizes: impl IntoIterator<Item = u64>) -> Self {
-        sizes.into_iter().fold(Self::default(), |sum, bytes| sum.plus(Self { bytes: bytes.into(), files: 1 }))
-    }
-
-    /// Returns whether more is lost than remains.
-    #[must_use]
-    pub fn exceeds(self, remaining: u128) -> bool {
-        self.counts() && self.bytes > remaining
-    }
-
-    /// Returns whether the loss has at least `of / parts` bytes.
-    pub(super) fn is_part(self, parts: u128, of: u128) -> bool {
-        self.counts() && self.bytes * parts >= of
-    }
-
-    pub(super) fn plus(self, other: Self) -> Self {
-        Self { bytes: self.bytes + other.bytes, files: self.files + other.files }
-    }
-
-    fn counts(self) -> bool {
-        self.files > 1 || self.bytes >= SINGLE_BYTES_MIN
-    }
 }
 
 impl Former {

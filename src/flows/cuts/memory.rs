@@ -6,10 +6,10 @@ use std::io;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::files::{make_private, present};
-use super::format::{Head, Id};
 use super::host::{At, Disk, Kind, Stat};
 use crate::base::digest::FlatHasher;
 use crate::base::wire::{decode_value, encode_value};
+use crate::flows::cut_format::format::{Head, Id};
 
 const FOLDER: &str = "cuts";
 const POSITION: &str = "cuts/position";

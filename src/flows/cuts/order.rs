@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::format::{Entry, Head};
 use super::host::{Host, Kind};
 use super::keeper::Keeper;
 use super::rules::Class;
 use super::trouble::Trouble;
 use crate::base::broken::{self, Broken};
+use crate::flows::cut_format::format::{Entry, Head};
 use crate::store::blocking::paths::{below, folders, parent};
 
 /// Departures of a landing from the usual order.

@@ -3,11 +3,11 @@
 //! The manifest may have the head of a cut that the survivor was still fetching. Landing that cut would put markers
 //! without their data in the place of a whole state.
 
-use super::format::Head;
 use super::host::Host;
 use super::keeper::Keeper;
 use super::trouble::Trouble;
 use crate::base::log_target;
+use crate::flows::cut_format::format::Head;
 
 impl<H: Host> Keeper<H> {
     /// Returns whether the directory has an earlier cut from before a recovery, and an engine may run here.

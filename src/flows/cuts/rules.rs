@@ -1,26 +1,11 @@
 //! Patterns that tell an engine's markers from its data. Pure.
 
-use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::flows::pull::path_filter::{PathFilter, PatternError};
+use crate::flows::cut_format::format::Patterns;
+use crate::flows::directory::path_filter::{PathFilter, PatternError};
 use crate::state::growing_rules::is_log_file;
 use crate::state::manifest::{PUTS_FOLDER, RESERVED_COMPONENT};
 use crate::store::blocking::paths::{parent, split, with_folders};
 use crate::store::segment::CUTS_FOLDER;
-
-/// Patterns of a directory, in the syntax of [`PathFilter`]. They travel with the cuts, so a replica needs none.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
-pub struct Patterns {
-    /// Files that name others. They land in the order of these patterns, and then of their numbers. A pattern that
-    /// ends with `/` is for folders that appear and go as a whole.
-    pub markers: Vec<String>,
-    /// Files that only grow. One that is no marker is a log, which lands before the markers.
-    pub appended: Vec<String>,
-    /// Files to replicate. Without a pattern, all files are.
-    pub include: Vec<String>,
-    /// Files and folders to leave alone. A pattern after [`Self::REWRITTEN`] matches no path, and has another meaning.
-    pub exclude: Vec<String>,
-}
 
 /// Compiled patterns.
 #[derive(Debug)]
@@ -43,11 +28,6 @@ pub(super) enum Class {
 
 /// Class of a path, a key that sorts by the number in its name, and the path.
 pub(super) type Rank = (Class, String, String);
-
-impl Patterns {
-    /// Beginning of a pattern in `exclude` for files that readers rewrite. A replica gets a copy, which may differ.
-    pub const REWRITTEN: &str = "//";
-}
 
 impl Rules {
     /// Compiles patterns.

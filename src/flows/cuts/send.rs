@@ -10,13 +10,13 @@ use futures_util::FutureExt;
 
 use super::capture::Captured;
 use super::commit::{BATCH_MAX, Draft, refused};
-use super::format::Keeping;
 use super::garbage::REPLACED;
 use super::host::Host;
 use super::keeper::{Keeper, TICK};
 use super::tenure::{Flight, Tenure};
 use super::trouble::Trouble;
 use crate::base::ids::Nanos;
+use crate::flows::cut_format::format::Keeping;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability};
 use crate::shard::types::error::LocateError;
 use crate::uring::open_files_max;

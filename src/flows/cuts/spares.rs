@@ -8,12 +8,12 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use super::files::{STAGING, copy, make_private, present, reads, remove_private, staged_path};
-use super::format::Entry;
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::{Keeper, Spares};
 use super::rules::Class;
 use super::stage::seal;
 use crate::base::log_target;
+use crate::flows::cut_format::format::Entry;
 use crate::store::blocking::paths::{join, parent};
 
 /// Private folder with a folder for each marker, under its path. The names of the files in it are their inodes.

@@ -8,13 +8,13 @@ use super::commit::BATCH_MAX;
 use super::files::{
     STAGING, clear_private, empty_private, have_folder, make_private, present, remove_private, staged_path,
 };
-use super::format::{Content, Entry, Head};
 use super::host::{At, Disk, Host, Stat};
 use super::keeper::Keeper;
 use super::memory::Known;
 use super::naming::KeeperDisk;
 use super::rules::Class;
 use super::trouble::{Trouble, on};
+use crate::flows::cut_format::format::{Content, Entry, Head};
 use crate::store::blocking::landing::flush_staged;
 use crate::store::blocking::paths::{below, parent};
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use super::control::{CutRequest, Waiting};
 use super::files::{present, reads};
-use super::format::{Basis, Entry, Head, Id, Record};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::{BREATH, Keeper, TICK};
 use super::trouble::{FROM_BACKUP, Trouble, on};
@@ -15,6 +14,7 @@ use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::ENTRY_BYTES_MAX;
 use crate::base::log_target;
 use crate::base::problems::{Problem, ProblemKind};
+use crate::flows::cut_format::format::{Basis, Entry, Head, Id, Record};
 use crate::node::calls::find::Located;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::capture::{MERGED_BYTES_MAX, MERGED_PIECES, merge};
-use super::control::CutSummary;
-use super::format::{Basis, Content, Entry, Head, Id, Keeping, Piece, Record, Step};
-use super::loss::{Former, Formers, Loss, RECENT};
-use super::rules::{Patterns, Rules};
-use super::tree::Tree;
+use super::loss::{Former, Formers, RECENT};
+use super::rules::Rules;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::wire::encode_value;
+use crate::flows::cut_format::format::{
+    Basis, Content, CutSummary, Entry, Head, Id, Keeping, Patterns, Piece, Record, Step,
+};
+use crate::flows::cut_format::tree::Tree;
+use crate::flows::directory::loss::Loss;
 use crate::state::manifest::SafePath;
 use crate::store::segment::{CUTS_FOLDER, PRIVATE_FOLDER, is_cut_file, is_inside_link};
 

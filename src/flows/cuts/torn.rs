@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use super::capture::Captured;
-use super::format::Entry;
 use super::host::{At, Disk, Host, Kind};
 use super::keeper::Keeper;
 use super::rules::Class;
 use super::trouble::{TORN, Trouble};
+use crate::flows::cut_format::format::Entry;
 use crate::store::blocking::paths::split;
 
 /// Size of the smallest page. The kernel writes a file back in whole pages.

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use super::capture::COPIED_BYTES_MAX;
 use super::control::CutRequest;
-use super::format::Entry;
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
 use super::listing::UNREADABLE;
 use super::tenure::Tenure;
 use super::trouble::Trouble;
+use crate::flows::cut_format::format::Entry;
 
 /// Number of the latest markers and logs whose content a wait compares with the cut, if they are small.
 const COMPARED_MAX: usize = 4;

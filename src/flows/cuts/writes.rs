@@ -7,7 +7,6 @@
 use std::io;
 
 use super::files::{present, reads};
-use super::format::Entry;
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::listing::Seen;
@@ -15,6 +14,7 @@ use super::memory::{WATCHED, replace};
 use super::rules::Class;
 use super::trouble::{DECIDE, Trouble, on};
 use crate::base::log_target;
+use crate::flows::cut_format::format::Entry;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::store::blocking::digests::RootHasher;
 

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use super::known_file::{KnownFile, position};
-use super::left_out::Omitted;
 use super::listing::{ListRequest, Listed, Row};
 use crate::base::limits::{FRAME_BODY_BYTES_MAX, PAGE_ENTRIES_MAX};
-use crate::flows::pull::archive::entry::Entries;
+use crate::flows::directory::entry::Entries;
+use crate::flows::directory::left_out::Omitted;
 use crate::flows::pull::listing;
 use crate::net::transfer::Page;
 
@@ -74,8 +74,8 @@ mod tests {
     use super::*;
     use crate::base::digest::{Kernel, VerifiedChunks, chunk_digest, root_digest};
     use crate::base::ids::UnixNanos;
-    use crate::flows::pull::archive::entry::Entry;
-    use crate::flows::pull::left_out::LeftOutReason;
+    use crate::flows::directory::entry::Entry;
+    use crate::flows::directory::left_out::LeftOutReason;
     use crate::flows::pull::listing::{Answer, decode};
     use crate::net::transfer::{Served, Stamp};
     use crate::store::segment::Attributes;

@@ -7,12 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::left_out::Omitted;
 use super::remote_listing::{Listing, names_exist};
 use super::report::PullError;
 use crate::base::ids::SegmentId;
 use crate::base::log_target;
-use crate::flows::pull::archive::entry::folders_above;
+use crate::flows::directory::entry::folders_above;
+use crate::flows::directory::left_out::Omitted;
 use crate::flows::pull::archive::tree::Tree;
 use crate::net::transport::{Peer, Transport};
 use crate::store::blocking::paths::{folders, with_folders};
@@ -133,7 +133,7 @@ fn in_way_of(path: &str, gone: &Gone) -> Vec<(String, Option<SegmentId>)> {
 mod tests {
     use super::*;
     use crate::base::ids::LogIndex;
-    use crate::flows::pull::left_out::LeftOutReason;
+    use crate::flows::directory::left_out::LeftOutReason;
 
     fn gone(paths: &[&str]) -> Gone {
         let id = |index| SegmentId { index: LogIndex(index), ordinal: 0 };

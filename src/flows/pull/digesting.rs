@@ -10,12 +10,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{SeekFrom, seek};
 
-use super::archive::entry::attributes_of;
-use super::left_out::LeftOutReason;
-use super::survey::is_swapped;
 use crate::base::digest::{ChunkList, Tree, TreeHasher, VerifiedChunks};
 use crate::base::limits::{CHUNK_BYTES, HOLES_SKIPPED_BYTES_MIN, SEGMENT_BYTES_MAX};
 use crate::base::log_target;
+use crate::flows::directory::entry::attributes_of;
+use crate::flows::directory::left_out::LeftOutReason;
+use crate::flows::directory::survey::is_swapped;
 use crate::net::transfer::Stamp;
 use crate::store::blocking::digests::{each_chunk_of, kernel};
 use crate::store::segment::Attributes;

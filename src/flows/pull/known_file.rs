@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::flows::pull::archive::entry::SECOND;
+use crate::flows::directory::entry::SECOND;
 use crate::net::transfer::Served;
 use crate::store::segment::Attributes;
 

@@ -6,13 +6,14 @@
 
 use std::fmt;
 
-use super::left_out::{LeftOutReason, Omitted};
 use crate::base::ids::Digest;
 use crate::base::limits::{PATH_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::base::wire::{CodecError, Reader, Writer};
-use crate::flows::pull::archive::entry::{Entry, MODE_BITS, ROOT, SECOND};
-use crate::state::manifest::{PathError, SafePath};
-use crate::store::segment::{Attributes, RelativePath};
+use crate::flows::directory::entry::{Entry, MODE_BITS, ROOT, SECOND};
+use crate::flows::directory::left_out::{LeftOutReason, Omitted};
+use crate::flows::directory::survey::is_carried;
+use crate::state::manifest::SafePath;
+use crate::store::segment::Attributes;
 
 /// First byte of every cursor.
 const CURSOR_MARK: u8 = 0xff;
@@ -26,18 +27,6 @@ const PAGE_MARK: u32 = u32::MAX;
 const FAILURE: &str = "//error: ";
 /// Value of a page of rows. It says that the modes have the sticky bit.
 const WITH_STICKY: u64 = 1;
-
-/// Returns whether `serve` lists a path: every relative UTF-8 path without control characters. Manifests also refuse a
-/// path that begins with a letter and a colon.
-pub(crate) fn is_carried(path: &str) -> bool {
-    match SafePath::parse(path) {
-        Ok(_) => true,
-        Err(PathError::DriveLetter) => {
-            RelativePath::parse(path).is_ok() && !path.chars().any(char::is_control)
-        }
-        Err(_) => false,
-    }
-}
 
 /// File in the list.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,13 +8,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::listing::Boxed;
-use crate::flows::pull::archive::entry::{Entries, Entry, ROOT};
+use crate::flows::directory::entry::{Entries, Entry, ROOT};
+use crate::flows::directory::survey::PART;
 use crate::flows::pull::archive::record::Record;
 use crate::store::segment::{PRIVATE_FOLDER, is_inside_link};
 use crate::uring::project_of;
-
-/// File in the `.ringway` of a place that belongs to a larger destination (docs/internals/formats.md, section 18).
-pub(crate) const PART: &str = "part";
 
 /// A folder that is on one file system.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,7 +7,6 @@ use std::rc::Rc;
 
 use futures_util::future::try_join;
 
-use super::left_out::{LeftOutReason, Omitted};
 use super::listing::{Answer, Boxed, ListRequest, ListingError, Row};
 use super::report::{PullError, PullProgress};
 use crate::base::ids::{GroupId, Nanos};
@@ -15,7 +14,8 @@ use crate::base::limits::{
     ANSWER_TIMEOUT, BACKOFF, BACKOFF_FIRST, ENTRIES_MAX, PAGE_ENTRIES_MAX, SOURCE_BUSY_MAX,
 };
 use crate::base::wire::{Body, Class, Cursor, ListPage, Purpose};
-use crate::flows::pull::archive::entry::{Entries, Entry, ROOT};
+use crate::flows::directory::entry::{Entries, Entry, ROOT};
+use crate::flows::directory::left_out::{LeftOutReason, Omitted};
 use crate::flows::pull::listing;
 use crate::net::transport::{Peer, RefusedCode, Stream, Transport};
 use crate::store::segment::is_inside_link;

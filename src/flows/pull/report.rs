@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
-use super::left_out::LeftOut;
-use super::path_filter::PatternError;
 use crate::base::ids::Nanos;
 use crate::base::limits::SOURCE_BUSY_MAX;
+use crate::flows::directory::left_out::LeftOut;
+use crate::flows::directory::path_filter::PatternError;
 
 /// Options of a pull.
 #[derive(Clone, Debug)]

@@ -14,10 +14,8 @@ use super::destination::{Destination, open_store, resolve};
 use super::endpoint::SOURCE;
 use super::fetch::{Fetching, Losses};
 use super::helper_cores::PullCores;
-use super::left_out::{LeftOut, LeftOutReason, Omitted};
 use super::listing::Listed;
 use super::other_file_systems::{Places, entries_of, place_of, places, split};
-use super::path_filter::PathFilter;
 use super::remote_listing::{Listing, list};
 use super::report::{
     FileFailure, PlannedFile, PullError, PullOutcome, PullPlan, PullProgress, PullReport, PullRequest,
@@ -25,7 +23,9 @@ use super::report::{
 use crate::base::config::{Direction, Rates};
 use crate::base::ids::ShardId;
 use crate::base::stats::TransferStats;
-use crate::flows::pull::archive::entry::select;
+use crate::flows::directory::left_out::{LeftOut, LeftOutReason, Omitted};
+use crate::flows::directory::path_filter::PathFilter;
+use crate::flows::pull::archive::selection::select;
 use crate::flows::pull::endpoint;
 use crate::net::auth::SecretSet;
 use crate::net::transfer::Limits;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::source::TrashSource;
 use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
-use crate::flows::cuts::saved::real_path;
+use crate::flows::cut_format::saved::real_path;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
 use crate::node::calls::trash::{Page, TrashQuestion};

@@ -11,7 +11,7 @@ use super::selection::TrashSelection;
 use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
 use super::source::{OCCUPIED, OVERWRITTEN, Pieces, UNMATCHED, chosen, place, stage};
 use crate::base::ids::{Nanos, ShardId};
-use crate::flows::cuts::has_cuts;
+use crate::flows::cut_format::saved::has_cuts;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
 use crate::handles::restore::{RestoredFiles, RestoredObject};

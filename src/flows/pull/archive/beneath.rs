@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::fs::{self, AtFlags, Mode, OFlags, ResolveFlags, Timespec, Timestamps};
 use rustix::io::Errno;
 
-use super::entry::{Entry, MODE_BITS, ROOT, SECOND, attributes_of};
+use crate::flows::directory::entry::{Entry, MODE_BITS, ROOT, SECOND, attributes_of};
 use crate::store::segment::PRIVATE_FOLDER;
 use crate::uring::beside;
 

@@ -14,10 +14,10 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::beneath::Beneath;
-use super::entry::{Entries, Entry, ROOT, attributes_of, folders_above};
 use super::record::Record;
 use crate::base::ids::SegmentId;
 use crate::base::log_target;
+use crate::flows::directory::entry::{Entries, Entry, ROOT, attributes_of, folders_above};
 use crate::flows::pull::fetch::Files;
 use crate::flows::pull::report::PullError;
 use crate::store::segment::{Attributes, RelativePath, Store};

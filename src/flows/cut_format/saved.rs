@@ -7,7 +7,6 @@ use super::tree::Tree;
 use crate::handles::shard::Shard;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::shard::types::reply::NoAnswer;
-use crate::state::cluster::OfferedDirectory;
 use crate::store::blocking::outline::Shape;
 use crate::store::segment::{Attributes, CUTS_FOLDER};
 
@@ -82,17 +81,6 @@ pub fn has_cuts(shard: &Shard) -> Result<bool, NoAnswer> {
         .segments
         .iter()
         .any(|one| is_head(&one.path)))
-}
-
-/// Tells the cluster whether a directory without a section has files of its own, if a leader has asked for that.
-/// Returns whether it has called `has_files`.
-pub fn tell_followed(shard: &Shard, has_files: impl FnOnce() -> bool) -> bool {
-    let is_asked = shard.duties.is_followed_asked(shard.id());
-    if is_asked {
-        let directory = if has_files() { OfferedDirectory::HasFiles } else { OfferedDirectory::Empty };
-        shard.duties.note_followed(shard.id(), directory);
-    }
-    is_asked
 }
 
 pub(crate) fn is_head(path: &str) -> bool {

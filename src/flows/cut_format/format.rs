@@ -4,8 +4,6 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::control::CutSummary;
-use super::rules::Patterns;
 use crate::base::ids::NodeId;
 use crate::base::wire::decode_value;
 use crate::state::manifest::SafePath;
@@ -17,25 +15,50 @@ const NAMED_BYTES_MAX: usize = 220;
 /// Size after which a record ends. With its last entry it stays below the limit of an archive.
 const RECORD_BYTES: usize = 1 << 20;
 
+/// Patterns of a directory, in the syntax of `PathFilter`. They travel with the cuts, so a replica needs none.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
+pub struct Patterns {
+    /// Files that name others. They land in the order of these patterns, and then of their numbers. A pattern that
+    /// ends with `/` is for folders that appear and go as a whole.
+    pub markers: Vec<String>,
+    /// Files that only grow. One that is no marker is a log, which lands before the markers.
+    pub appended: Vec<String>,
+    /// Files to replicate. Without a pattern, all files are.
+    pub include: Vec<String>,
+    /// Files and folders to leave alone. A pattern after [`Self::REWRITTEN`] matches no path, and has another meaning.
+    pub exclude: Vec<String>,
+}
+
+/// Committed cut.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CutSummary {
+    /// Number of the cut in its shard, from 1.
+    pub number: u64,
+    /// Node that has made the cut.
+    pub node: NodeId,
+    /// Time of the cut by that node's clock, in nanoseconds since 1970.
+    pub time: i128,
+}
+
 /// Id of a piece or a record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Archive, Serialize, Deserialize)]
-pub(super) struct Id {
+pub(crate) struct Id {
     /// Random number of a directory, for as long as no cut of another one lands in it.
-    pub(super) writer: u64,
-    pub(super) serial: u64,
+    pub(crate) writer: u64,
+    pub(crate) serial: u64,
 }
 
 /// Hidden segment with content of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub(super) struct Piece {
-    pub(super) id: Id,
-    pub(super) bytes: u64,
+pub(crate) struct Piece {
+    pub(crate) id: Id,
+    pub(crate) bytes: u64,
     /// Number of merges that have led to this range of an appended file. `None` for a whole file.
-    pub(super) merges: Option<u8>,
+    pub(crate) merges: Option<u8>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub(super) enum Content {
+pub(crate) enum Content {
     /// A file, which has no piece if it is empty. It is the beginning of each longer file with its lineage.
     File {
         lineage: Id,
@@ -47,20 +70,20 @@ pub(super) enum Content {
 
 /// File, folder or link of a cut.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub(super) struct Entry {
-    pub(super) content: Content,
-    pub(super) mode: u32,
+pub(crate) struct Entry {
+    pub(crate) content: Content,
+    pub(crate) mode: u32,
     /// Nanoseconds since 1970.
-    pub(super) modified: i128,
+    pub(crate) modified: i128,
     /// Whether the writer has lost the entry in a mass deletion. Only early releases wrote that (`migrate`).
-    pub(super) is_held: bool,
+    pub(crate) is_held: bool,
 }
 
 /// Path with its new entry, or with `None` if it is gone.
-pub(super) type Step = (String, Option<Entry>);
+pub(crate) type Step = (String, Option<Entry>);
 
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub(super) enum Basis {
+pub(crate) enum Basis {
     /// The record begins with an empty directory.
     Empty(Patterns),
     /// The record goes on from another one.
@@ -68,22 +91,22 @@ pub(super) enum Basis {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub(super) struct Record {
-    pub(super) basis: Basis,
-    pub(super) steps: Vec<Step>,
+pub(crate) struct Record {
+    pub(crate) basis: Basis,
+    pub(crate) steps: Vec<Step>,
 }
 
 /// Segment whose registration commits a cut. Its name says everything, so no node waits for its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Head {
-    pub(super) summary: CutSummary,
+pub(crate) struct Head {
+    pub(crate) summary: CutSummary,
     /// Last record of the cut.
-    pub(super) record: Id,
+    pub(crate) record: Id,
 }
 
 /// Reason why the manifest keeps a former cut. A segment with the name of its head, after another word, says so.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Keeping {
+pub(crate) enum Keeping {
     /// The cut has lost a tenth of its bytes, and waits for further losses.
     Former,
     /// The cut has lost half.
@@ -92,19 +115,24 @@ pub(super) enum Keeping {
     Held,
 }
 
-impl Keeping {
-    pub(super) const ALL: [Self; 3] = [Self::Former, Self::Kept, Self::Held];
+impl Patterns {
+    /// Beginning of a pattern in `exclude` for files that readers rewrite. A replica gets a copy, which may differ.
+    pub const REWRITTEN: &str = "//";
+}
 
-    pub(super) fn prefix(self) -> String {
+impl Keeping {
+    pub(crate) const ALL: [Self; 3] = [Self::Former, Self::Kept, Self::Held];
+
+    pub(crate) fn prefix(self) -> String {
         format!("{CUTS_FOLDER}/{}-", ["former", "kept", "held"][self as usize])
     }
 
     /// Returns the path of the segment. The id is that of its maker.
-    pub(super) fn path(self, head: Head, id: Id) -> String {
+    pub(crate) fn path(self, head: Head, id: Id) -> String {
         format!("{}.{id}", head.path().replacen(&Head::prefix(), &self.prefix(), 1))
     }
 
-    pub(super) fn parse(path: &str) -> Option<(Self, Head)> {
+    pub(crate) fn parse(path: &str) -> Option<(Self, Head)> {
         Self::ALL.into_iter().find_map(|keeping| {
             let (head, _id) = path.strip_prefix(&keeping.prefix())?.split_once('.')?;
             Some((keeping, Head::parse(&format!("{}{head}", Head::prefix()))?))
@@ -113,7 +141,7 @@ impl Keeping {
 }
 
 impl Id {
-    pub(super) fn record_path(self) -> String {
+    pub(crate) fn record_path(self) -> String {
         format!("{CUTS_FOLDER}/record-{self}")
     }
 }
@@ -127,7 +155,7 @@ impl fmt::Display for Id {
 impl Piece {
     /// Returns the path of the segment. It shows the file's path to an operator, and has none of its extensions. It
     /// ends with `~` if it has the whole file and the whole path.
-    pub(super) fn path(&self, of: &str) -> String {
+    pub(crate) fn path(&self, of: &str) -> String {
         let name = of.replace('%', "%25").replace('/', "%2F");
         let end = if self.merges.is_none() && name.len() <= NAMED_BYTES_MAX { '~' } else { '+' };
         format!("{CUTS_FOLDER}/{}.{}{end}", self.id, &name[..name.floor_char_boundary(NAMED_BYTES_MAX)])
@@ -135,21 +163,21 @@ impl Piece {
 }
 
 impl Entry {
-    pub(super) fn pieces(&self) -> &[Piece] {
+    pub(crate) fn pieces(&self) -> &[Piece] {
         match &self.content {
             Content::File { pieces, .. } => pieces,
             Content::Folder | Content::Link(_) => &[],
         }
     }
 
-    pub(super) fn lineage(&self) -> Option<Id> {
+    pub(crate) fn lineage(&self) -> Option<Id> {
         match &self.content {
             Content::File { lineage, .. } => Some(*lineage),
             Content::Folder | Content::Link(_) => None,
         }
     }
 
-    pub(super) fn shape(&self) -> Option<Shape> {
+    pub(crate) fn shape(&self) -> Option<Shape> {
         match &self.content {
             Content::File { .. } => None,
             Content::Folder => Some(Shape::Folder(self.mode & 0o777)),
@@ -157,14 +185,14 @@ impl Entry {
         }
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.pieces().iter().fold(0, |sum, piece| sum.saturating_add(piece.bytes))
     }
 }
 
 impl Record {
     /// Returns a chain of at least one record with these steps.
-    pub(super) fn chain(mut basis: Basis, steps: Vec<Step>, next: &mut dyn FnMut() -> Id) -> Vec<(Id, Self)> {
+    pub(crate) fn chain(mut basis: Basis, steps: Vec<Step>, next: &mut dyn FnMut() -> Id) -> Vec<(Id, Self)> {
         let mut records = Vec::new();
         let mut rest = steps.into_iter().peekable();
         while records.is_empty() || rest.peek().is_some() {
@@ -186,7 +214,7 @@ impl Record {
     }
 
     /// Decodes a record. Refuses one with a path or a link that leads out of the directory.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let record: Self = decode_value(bytes).map_err(|error| error.to_string())?;
         for (path, entry) in &record.steps {
             let parsed = SafePath::parse(path).map_err(|error| format!("{path:?}: {error}"))?;
@@ -201,11 +229,11 @@ impl Record {
 }
 
 impl Head {
-    pub(super) fn prefix() -> String {
+    pub(crate) fn prefix() -> String {
         format!("{CUTS_FOLDER}/head-")
     }
 
-    pub(super) fn parse(path: &str) -> Option<Self> {
+    pub(crate) fn parse(path: &str) -> Option<Self> {
         let mut parts = path.strip_prefix(&Self::prefix())?.splitn(5, '-');
         let mut next = |radix| u64::from_str_radix(parts.next()?, radix).ok();
         let number = next(10)?;
@@ -215,7 +243,7 @@ impl Head {
         (head.path() == path).then_some(head)
     }
 
-    pub(super) fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         let CutSummary { number, node, time } = self.summary;
         format!("{}{number:020}-{}-{}-{time}", Self::prefix(), node.0, self.record)
     }

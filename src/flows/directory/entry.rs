@@ -1,11 +1,9 @@
-//! Folders and symbolic links of a served directory, and the choice of those that a pull creates.
+//! Folders and symbolic links of a served directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 
-use crate::flows::pull::listing::Boxed;
-use crate::flows::pull::path_filter::PathFilter;
 use crate::store::blocking::paths::folders;
 use crate::store::segment::Attributes;
 
@@ -48,16 +46,4 @@ pub(crate) fn attributes_of(facts: &Metadata) -> Attributes {
 /// Returns the folders that lead to a path, from the root on.
 pub(crate) fn folders_above(path: &str) -> impl Iterator<Item = &str> {
     [ROOT].into_iter().chain(folders(path))
-}
-
-/// Returns the entries that the filter selects, and the folders that lead to them or to one of `files`.
-pub(crate) fn select(entries: &Entries, files: &[Boxed], filter: &PathFilter) -> Entries {
-    if entries.is_empty() {
-        return Entries::new();
-    }
-    let mut chosen = BTreeSet::new();
-    let selected = entries.keys().filter(|path| filter.selects(path));
-    chosen.extend(selected.flat_map(|path| folders_above(path).chain([path.as_str()])));
-    chosen.extend(files.iter().flat_map(|file| folders_above(&file.path)));
-    chosen.into_iter().filter_map(|path| Some((path.to_owned(), entries.get(path)?.clone()))).collect()
 }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use super::format::{Basis, Entry, Head, Id, Record, Step};
-use super::rules::Patterns;
+use super::format::{Basis, Entry, Head, Id, Patterns, Record, Step};
 use crate::flows::migrate::HeldEntries;
 
 /// Cost of one record in a chain, in steps. A record is a segment, and a start reads it by itself.
@@ -13,24 +12,24 @@ const RECORD_STEPS: usize = 16;
 const STEPS_FREE: usize = 1024;
 
 #[derive(Clone, Default, Debug)]
-pub(super) struct Tree {
-    pub(super) head: Option<Head>,
-    pub(super) patterns: Patterns,
-    pub(super) entries: BTreeMap<String, Entry>,
-    pub(super) held: HeldEntries,
-    pub(super) bytes: u128,
+pub(crate) struct Tree {
+    pub(crate) head: Option<Head>,
+    pub(crate) patterns: Patterns,
+    pub(crate) entries: BTreeMap<String, Entry>,
+    pub(crate) held: HeldEntries,
+    pub(crate) bytes: u128,
     /// Paths that the records have deleted since this was last cleared. A log has its last entry, if that is whole.
-    pub(super) ended: BTreeMap<String, Option<Entry>>,
+    pub(crate) ended: BTreeMap<String, Option<Entry>>,
     /// Records of the cut, the first one first.
-    pub(super) chain: Vec<Id>,
+    pub(crate) chain: Vec<Id>,
     steps: usize,
     /// Whether the manifest has lost segments of the cut, so that the next one has to begin a new chain.
-    pub(super) is_broken: bool,
+    pub(crate) is_broken: bool,
 }
 
 impl Tree {
     /// Applies the records that lead to a head. Returns the paths whose entries have changed.
-    pub(super) fn advance(&mut self, head: Head, records: Vec<(Id, Record)>) -> Vec<String> {
+    pub(crate) fn advance(&mut self, head: Head, records: Vec<(Id, Record)>) -> Vec<String> {
         let mut changed = Vec::new();
         let mut before = BTreeMap::new();
         for (id, Record { basis, steps }) in records {
@@ -80,7 +79,7 @@ impl Tree {
     /// Returns the records of the next cut. They begin a new chain if the present one has twice the needed length.
     ///
     /// `ends` has the logs that the cut deletes, with their last entries. A new chain also repeats the `earlier` ones.
-    pub(super) fn next(
+    pub(crate) fn next(
         &self,
         patterns: &Patterns,
         mut steps: BTreeMap<String, Option<Entry>>,
@@ -112,7 +111,7 @@ impl Tree {
     }
 
     /// Returns the paths of all segments of the cut.
-    pub(super) fn segments(&self) -> BTreeSet<String> {
+    pub(crate) fn segments(&self) -> BTreeSet<String> {
         let pieces =
             self.entries.iter().flat_map(|(of, entry)| entry.pieces().iter().map(|one| one.path(of)));
         let records = self.chain.iter().map(|id| id.record_path());

@@ -10,20 +10,19 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use super::archive::entry;
+use super::entry::{self, Entries, ROOT, attributes_of};
 use super::left_out::{LeftOutReason, Omitted};
-use super::listing::is_carried;
-use super::other_file_systems::PART;
 use crate::base::log_target;
-use crate::flows::pull::archive::entry::{Entries, ROOT, attributes_of};
-use crate::state::manifest::{RESERVED_COMPONENT, SafePath};
+use crate::state::manifest::{PathError, RESERVED_COMPONENT, SafePath};
 use crate::store::blocking::cut_folder::holds_cuts;
-use crate::store::segment::{Attributes, CUTS_FOLDER, is_put_file};
+use crate::store::segment::{Attributes, CUTS_FOLDER, RelativePath, is_put_file};
 use crate::uring::Acl;
 
 /// Depth at which a folder is left out. It is deeper than any path that a manifest takes (4096 bytes, two a level).
 /// Each level holds a descriptor open, so the limit on descriptors usually comes first.
 const DEPTH_MAX: usize = 2048;
+/// File in the `.ringway` of a place that belongs to a larger destination (docs/internals/formats.md, section 18).
+pub(crate) const PART: &str = "part";
 
 /// Rule for the names that a survey takes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,6 +94,18 @@ impl Folder {
         }
         entries.sort_by(|(one, _), (other, _)| one.cmp(other));
         Ok(entries)
+    }
+}
+
+/// Returns whether `serve` lists a path: every relative UTF-8 path without control characters. Manifests also refuse a
+/// path that begins with a letter and a colon.
+pub(crate) fn is_carried(path: &str) -> bool {
+    match SafePath::parse(path) {
+        Ok(_) => true,
+        Err(PathError::DriveLetter) => {
+            RelativePath::parse(path).is_ok() && !path.chars().any(char::is_control)
+        }
+        Err(_) => false,
     }
 }
 
