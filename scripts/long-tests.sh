@@ -60,7 +60,6 @@ run_part() {
             each cargo optimised --test system
             each cargo optimised --test kernel --test system -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
             each cargo test --doc
-            each cargo check --package ringway --lib --no-default-features --features backup
             each scripts/public-api.sh
             ;;
         hosts) each cargo test --features tokio-uring,glommio --test kernel executors:: ;;

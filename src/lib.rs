@@ -45,15 +45,16 @@
 //! | `testing` | `TestCluster`, for the tests of an embedder |
 //! | `serde` | serialises status types, ids and cursors |
 //! | `backup` | backups and restores as calls of the library |
+//! | `pull` | copies of a directory without a cluster, as calls of the library (`admin::copy`) |
 //! | `capi` | the C interface, for `cargo cbuild` (`docs/embedding.md` in the source) |
 //! | `sim` | opens the inside of the crate to its own tests, without any promise of stability |
 #![cfg_attr(
-    not(feature = "sim"),
+    not(all(feature = "sim", feature = "daemon")),
     allow(
         dead_code,
         unused_imports,
         unreachable_pub,
-        reason = "`sim` opens whole modules to the tests, which use all of them"
+        reason = "only the tests and the program together use every item"
     )
 )]
 

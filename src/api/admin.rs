@@ -55,6 +55,7 @@ pub mod config {
 }
 
 /// Copies of a directory between two hosts without a cluster, as by `ringway serve` and `ringway pull`.
+#[cfg(feature = "pull")]
 pub mod copy {
     pub use crate::embed::copy::{ServeOptions, pull_secured, serve_renewing};
     pub use crate::flows::directory::left_out::{LeftOut, LeftOutReason};

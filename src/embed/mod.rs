@@ -4,6 +4,7 @@
 pub(crate) mod builder;
 pub(crate) mod checkpoint;
 pub(crate) mod commands;
+#[cfg(feature = "pull")]
 pub(crate) mod copy;
 pub(crate) mod directory;
 pub(crate) mod guest;

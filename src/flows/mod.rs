@@ -13,8 +13,10 @@
 #[cfg(feature = "backup")]
 pub(crate) mod backup;
 pub(crate) mod cut_format;
+#[cfg(feature = "server")]
 pub(crate) mod cuts;
 pub(crate) mod directory;
 mod migrate;
+#[cfg(feature = "pull")]
 pub(crate) mod pull;
 pub(crate) mod undelete;

@@ -59,6 +59,7 @@ pub use crate::uring::{
 pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 
 /// Replication of an unchanged engine's directory.
+#[cfg(feature = "server")]
 pub mod cuts {
     pub use crate::flows::cut_format::saved::{StoredContent, StoredCut};
     pub use crate::flows::cuts::*;

@@ -9,6 +9,7 @@ pub(crate) mod entry;
 pub(crate) mod left_out;
 pub(crate) mod loss;
 pub(crate) mod mass_deletion;
+#[cfg(any(feature = "pull", feature = "server"))]
 pub(crate) mod path_filter;
 pub(crate) mod survey;
 pub(crate) mod walk;
