@@ -15,7 +15,7 @@ use crate::base::broken::{self, Broken};
 use crate::base::config::{NodeConfig, Rates};
 use crate::base::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
 use crate::base::limits::OBJECT_TIMEOUT;
-use crate::base::problems::{Problem, ProblemReporter, Problems};
+use crate::base::problems::{Problem, ProblemReporter, Problems, Tools};
 use crate::net::auth::{Secret, SecretSet};
 use crate::node::control::level::raise_level;
 use crate::node::control::membership::change_members::{MemberChange, change_members};
@@ -186,6 +186,11 @@ impl Engine {
 
     pub(crate) fn duties(&self) -> &Arc<DutyBoard> {
         &self.0.duties
+    }
+
+    /// Returns the tools of the node's operator.
+    pub(crate) fn tools(&self) -> Tools {
+        self.0.problems.tools()
     }
 
     pub(super) fn facts(&self) -> &EngineFacts {

@@ -7,7 +7,7 @@ use super::access::{certificate_problem, unpermitted_links};
 use super::one_way::undialled;
 use super::status_report::other_shards;
 use crate::base::ids::{GroupId, Incarnation, Nanos, NodeId};
-use crate::base::problems::{Problem, ProblemKind, Severity};
+use crate::base::problems::{Action, Advice, Problem, ProblemKind, Severity, advice};
 use crate::node::control::duties::vacancy::vacancies;
 use crate::node::control::membership::found::is_alone_among_others;
 use crate::node::state::admission::OLDER_VERSION;
@@ -46,7 +46,7 @@ pub(crate) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
     problems.extend(undialled(node));
     node.shards.values().for_each(|shard| of_shard(node, &shard, &mut problems));
     node.reporter.set(problems);
-    warnings
+    warnings.into_iter().map(|warning| node.parts.problems.worded(warning)).collect()
 }
 
 /// Returns the problems that `EngineAdmin::warnings` shows too.
@@ -65,8 +65,8 @@ fn warnings(node: &CoreNode) -> Vec<Problem> {
     problems.extend(shards.map(|shard| leaderless(node, shard.group(), &unproven)));
     if !problems.is_empty() && is_no_member(node) {
         let what = "this node was removed from the cluster, or is not added yet";
-        let remedy = format!("stop it, or ask a member to add it: {}", add_command(node));
-        problems = vec![Problem::new(ProblemKind::NotAMember, what, remedy)];
+        let remedy = advice!("stop it, or ask a member to add it: {}", addition(node));
+        problems = vec![Problem::advising(ProblemKind::NotAMember, what, remedy)];
     }
     if problems.is_empty() && !unproven.is_empty() {
         let what = format!(
@@ -97,30 +97,34 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
     let lost: BTreeSet<NodeId> = voters.iter().filter(is_lost).map(|voter| voter.node).collect();
     let voters = list(&voters.iter().map(|voter| voter.node).collect());
     let name = if group.id() == GroupId::CLUSTER { "the cluster's group" } else { "the group" };
-    let shard_lost = group.id().shard().map(|shard| {
-        format!(
-            "start them again. If a majority is lost for good, run `ringway cluster recover --shard {shard}`, or \
-             `ringway recover --config FILE` if the cluster has no leader either"
+    let shard_lost = |shard| {
+        advice!(
+            "start them again. If a majority is lost for good, run {}, or `ringway recover --config FILE` if the \
+             cluster has no leader either",
+            Action::RecoverShard(shard)
         )
-    });
-    let (what, remedy) = if voters.is_empty() {
+    };
+    let (what, remedy): (_, Advice) = if voters.is_empty() {
         let remedy = "check that the other nodes run and reach this one, and look at their problems";
-        (format!("{name} has no leader here, and this node does not know its voters yet"), remedy)
+        (format!("{name} has no leader here, and this node does not know its voters yet"), remedy.into())
     } else if lost.is_empty() {
         let remedy = "check the load of their disks and processors, and the network between them";
-        (format!("{name} has no leader, although its voters {voters} answer"), remedy)
+        (format!("{name} has no leader, although its voters {voters} answer"), remedy.into())
     } else if !lost.is_disjoint(&node.generation.foreign.borrow()) {
         let remedy = "see the problem `other_generation`; a recovery is no remedy while those nodes run";
-        (format!("{name} has no leader here: some of the voters {voters} belong to another founding"), remedy)
+        (
+            format!("{name} has no leader here: some of the voters {voters} belong to another founding"),
+            remedy.into(),
+        )
     } else if let Some(older) = lost.intersection(&node.admission.older()).next() {
-        (format!("{name} has no leader here: node {older} {OLDER_VERSION}"), "")
+        (format!("{name} has no leader here: node {older} {OLDER_VERSION}"), "".into())
     } else if lost.is_subset(unproven) {
         let lost = list(&lost);
         (
             format!(
                 "{name} has no leader here: this node rejects these, or they reject it: {lost}. {SECRETS_DIFFER}"
             ),
-            "",
+            "".into(),
         )
     } else {
         let lost = list(&lost);
@@ -128,10 +132,10 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
             format!(
                 "{name} has no leader: of the voters {voters}, these do not answer or have lost their log: {lost}"
             ),
-            shard_lost.as_deref().unwrap_or(CLUSTER_LOST),
+            group.id().shard().map_or_else(|| CLUSTER_LOST.into(), shard_lost),
         )
     };
-    let problem = Problem::new(ProblemKind::NoLeader, what, remedy);
+    let problem = Problem::advising(ProblemKind::NoLeader, what, remedy);
     match group.id().shard() {
         Some(shard) => problem.in_shard(shard),
         None => problem,
@@ -157,10 +161,9 @@ fn of_members(control: &Control, problems: &mut Vec<Problem>) {
     });
     problems.extend(outdated);
     problems.extend(lost.map(|(member, _)| {
-        let remedy = format!(
-            "start it on its host; if it is gone for good, run `ringway members remove --node {member}`"
-        );
-        Problem::new(ProblemKind::MemberLost, "a member does not answer", remedy).of_node(*member)
+        let remedy =
+            advice!("start it on its host; if it is gone for good, run {}", Action::RemoveMember(*member));
+        Problem::advising(ProblemKind::MemberLost, "a member does not answer", remedy).of_node(*member)
     }));
 }
 
@@ -169,12 +172,12 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
     let machine = control.group.machine();
     let state = machine.borrow();
     if state.cluster().is_none() {
-        let remedy = format!(
+        let remedy = advice!(
             "{}; or ask a member of a running cluster to add this node: {}",
             node.parts.founding.remedy(),
-            add_command(node)
+            addition(node)
         );
-        problems.push(Problem::new(ProblemKind::NotFounded, "this node is in no cluster yet", remedy));
+        problems.push(Problem::advising(ProblemKind::NotFounded, "this node is in no cluster yet", remedy));
     }
     if is_alone_among_others(control) {
         problems.push(Problem::new(ProblemKind::ConfigNotInForce, OpenError::FoundsAlone.to_string(), ""));
@@ -201,11 +204,11 @@ fn members_not_added(node: &CoreNode) -> Option<Problem> {
         "the configuration names members that the cluster lacks, and they hold no copy: {}",
         list(&lacking)
     );
-    let remedy = format!(
-        "take them out of the configuration, or add each by `add_member` or `ringway members add --node {first} \
-         --address {address}`"
+    let remedy = advice!(
+        "take them out of the configuration, or add each by {}",
+        Action::AddMember(*first, *address).or_call()
     );
-    let problem = Problem::new(ProblemKind::MemberNotAdded, what, remedy);
+    let problem = Problem::advising(ProblemKind::MemberNotAdded, what, remedy);
     Some(if members > 1 { problem.with_severity(Severity::Notice) } else { problem })
 }
 
@@ -220,15 +223,21 @@ fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
         add(Problem::new(ProblemKind::ShardBehind, what, remedy));
     }
     for path in shard.health.changed_files() {
-        let remedy = "`ringway repair --shard N --restore PATH` restores it, and `ringway repair --shard N --update \
-                      PATH` registers the new content";
-        add(Problem::new(ProblemKind::FileChanged, "a registered file was changed", remedy).at_path(path));
+        let remedy = advice!(
+            "{} restores it, and {} registers the new content",
+            Action::RestoreFile,
+            Action::UpdateFile
+        );
+        add(Problem::advising(ProblemKind::FileChanged, "a registered file was changed", remedy)
+            .at_path(path));
     }
     for (path, error) in shard.health.unread_files() {
         let what = format!("the scrub cannot read the file: {error}");
-        let remedy = "check the rights of the node's user and its limit of open files, then run \
-                      `ringway scrub --shard N`";
-        add(Problem::new(ProblemKind::FileUnchecked, what, remedy).at_path(path));
+        let remedy = advice!(
+            "check the rights of the node's user and its limit of open files, then run {}",
+            Action::Scrub
+        );
+        add(Problem::advising(ProblemKind::FileUnchecked, what, remedy).at_path(path));
     }
     for parted in shard.health.parted() {
         let what = format!("that node has another list of files than this node at change {}", parted.index);
@@ -246,11 +255,11 @@ fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
     }
 }
 
-/// Returns the command that adds this node to a cluster.
-fn add_command(node: &CoreNode) -> String {
+/// Returns the action that adds this node to a cluster.
+fn addition(node: &CoreNode) -> Action<'static> {
     let config = &node.parts.config;
     let address = config.members.get(&config.node).unwrap_or(&config.listen);
-    format!("`ringway members add --node {} --address {address}`", config.node)
+    Action::AddMember(config.node, *address)
 }
 
 fn list(nodes: &BTreeSet<NodeId>) -> String {

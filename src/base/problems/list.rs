@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::action::Tools;
 use super::kind::ProblemKind;
 use super::problem::Problem;
 use super::remedy::filled;
@@ -35,8 +36,9 @@ struct State {
     /// Problems at the last observation.
     seen: BTreeMap<Key, Seen>,
     now: Nanos,
-    /// Path of the node's configuration, for remedies. An embedded node has none.
+    /// Path of the node's configuration, for remedies. A node of a builder has none.
     config: Option<String>,
+    tools: Tools,
 }
 
 #[derive(Debug)]
@@ -102,6 +104,17 @@ impl Problems {
         state.present().into_iter().filter_map(shown).collect()
     }
 
+    /// Returns the tools of the node's operator.
+    pub(crate) fn tools(&self) -> Tools {
+        self.lock().tools
+    }
+
+    /// Returns a problem with the remedy for these tools, for a caller that shows it apart from the list.
+    pub(crate) fn worded(&self, mut problem: Problem) -> Problem {
+        self.lock().choose_remedy(&mut problem);
+        problem
+    }
+
     /// Returns whether a reporter has a problem of this kind, of any age.
     pub(crate) fn has(&self, kind: ProblemKind) -> bool {
         self.lock().reported.values().flatten().any(|(key, _)| key.kind == kind)
@@ -132,12 +145,20 @@ impl State {
             }
         }
         for (key, problem) in &mut present {
+            self.choose_remedy(problem);
             problem.remedy = filled(problem, self.config.as_deref());
             if key.is_rest && ["--shard N", " PATH`"].iter().any(|open| problem.remedy.contains(open)) {
                 "the node names them when the others have ended".clone_into(&mut problem.remedy);
             }
         }
         present
+    }
+
+    fn choose_remedy(&self, problem: &mut Problem) {
+        let Some(advice) = problem.advice.take() else { return };
+        // A node with a file may be `ringway node`, whose operator makes no calls.
+        let advice = if self.config.is_some() { advice.without_calls() } else { *advice };
+        problem.remedy = advice.text(self.tools);
     }
 }
 
@@ -150,6 +171,11 @@ impl ProblemReporter {
     /// Ends the problems of this reporter.
     pub fn clear(&self) {
         self.list.lock().reported.remove(&self.id);
+    }
+
+    /// Lets the remedies of all reporters name commands, because the node has an admin endpoint.
+    pub(crate) fn advise_commands(&self) {
+        self.list.lock().tools = Tools::Commands;
     }
 
     fn replace(&self, problems: &mut dyn Iterator<Item = Problem>) {

@@ -3,6 +3,7 @@
 //! A node has one list, [`Problems`]. Each part that can get stuck holds a [`ProblemReporter`], and sets its present
 //! problems there. The list dates them, logs their beginning and their end, and hides those that pass soon.
 
+mod action;
 mod kind;
 mod list;
 mod problem;
@@ -11,6 +12,7 @@ mod severity;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use action::{Action, Advice, Tools, advice};
 pub use kind::ProblemKind;
 pub use list::{ProblemChange, ProblemReporter, Problems, name_config_file};
 pub use problem::Problem;

@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 
 use crate::base::ids::{NodeId, ShardId};
 
+use super::action::{Advice, Tools};
 use super::kind::ProblemKind;
 use super::remedy::{remedy_of_shards, remedy_pattern};
 use super::severity::Severity;
@@ -35,6 +36,9 @@ pub struct Problem {
     pub seconds: u64,
     /// Number of problems that this one stands for. It is above 1 for the rest of a long list.
     pub count: u64,
+    /// Source of `remedy`, until the list has chosen the text for the node's tools.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) advice: Option<Box<Advice>>,
 }
 
 impl Problem {
@@ -45,7 +49,25 @@ impl Problem {
         let message = message.into();
         let remedy = remedy.into();
         let severity = kind.severity();
-        Self { kind, severity, shard: None, node: None, path: None, message, remedy, seconds: 0, count: 1 }
+        Self {
+            kind,
+            severity,
+            shard: None,
+            node: None,
+            path: None,
+            message,
+            remedy,
+            seconds: 0,
+            count: 1,
+            advice: None,
+        }
+    }
+
+    /// Returns a problem of the whole node whose remedy may name actions on a running node.
+    pub(crate) fn advising(kind: ProblemKind, message: impl Into<String>, advice: impl Into<Advice>) -> Self {
+        let advice = advice.into();
+        let problem = Self::new(kind, message, advice.text(Tools::Commands));
+        Self { advice: Some(Box::new(advice)), ..problem }
     }
 
     /// Returns the problem that a record of the node cannot be written.
@@ -60,6 +82,7 @@ impl Problem {
         if self.kind != ProblemKind::LogFull && self.message.contains(NO_DESCRIPTORS) {
             "if this lasts, raise the limit of open files (`ulimit -n`, systemd LimitNOFILE=), and restart the node"
                 .clone_into(&mut self.remedy);
+            self.advice = None;
         }
         self
     }

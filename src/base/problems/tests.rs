@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::base::ids::{Nanos, NodeId, ShardId};
 
+use super::action::START;
 use super::list::NAMED_MAX;
 use super::*;
 
@@ -89,6 +90,35 @@ fn shards_share_a_line_whose_command_names_the_first_one() {
     reporter.set([3, 4].map(|shard| held.clone().in_shard(ShardId(shard))));
     let line = "shards 3, 4: held; run `ringway deletions confirm --shard 3`; likewise for the other shards";
     assert_eq!(Problem::lines(&problems.list()), [line]);
+}
+
+#[test]
+fn a_remedy_of_any_kind_names_commands_only_if_the_node_has_an_endpoint() {
+    let problems = Problems::default();
+    let reporter = problems.reporter();
+    let advice = advice!("wait, or run {}; {} helps too", Action::RemoveMember(NodeId(2)), Action::Scrub);
+    let problem = |kind: &ProblemKind| Problem::advising(*kind, "", advice.clone()).in_shard(ShardId(3));
+    reporter.set(ProblemKind::ALL.iter().map(problem));
+    for second in [0, 3600] {
+        drop(problems.observe(Nanos::from_secs(second)));
+    }
+    let all_are = |text: &str| {
+        let remedies = Vec::from_iter(problems.list().into_iter().map(|problem| problem.remedy));
+        assert_eq!(remedies, vec![text; ProblemKind::ALL.len()]);
+    };
+    let calls = "wait, or run `EngineAdmin::remove_member` for node 2; `ShardAdmin::scrub` helps too";
+    all_are(calls);
+    name_config_file(&reporter, "node.toml".to_owned());
+    all_are(&format!("{calls}; {START}"));
+    reporter.advise_commands();
+    all_are("wait, or run `ringway members remove --node 2`; `ringway scrub --shard 3` helps too");
+}
+
+#[test]
+fn an_action_without_a_call_says_how_the_node_gets_an_endpoint() {
+    let advice = advice!("wait, or {}", advice!("run {}", Action::AddKey));
+    assert_eq!(advice.text(Tools::Calls), format!("wait, or run the command `key add ID`; {START}"));
+    assert_eq!(advice.text(Tools::Commands), "wait, or run `ringway key add ID`");
 }
 
 #[test]

@@ -180,7 +180,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
 
 pub(super) fn duty_refusal(error: DutyError) -> Refusal {
     let is_later = error.is_retryable() || error == DutyError::Stopped;
-    declined(is_later, error)
+    declined(is_later, error.for_command())
 }
 
 fn kind(lease: &str) -> Result<LeaseKind, Refusal> {

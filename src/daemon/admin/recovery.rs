@@ -39,6 +39,6 @@ pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refu
             | ShardRecoveryError::NeverVotes(_)
             | ShardRecoveryError::Cluster(_) => 409,
         };
-        (code, error.to_string())
+        (code, error.for_command())
     })
 }

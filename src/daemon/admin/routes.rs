@@ -36,6 +36,7 @@ impl Admin {
     ) -> io::Result<Self> {
         let rules = Arc::clone(&access);
         let views = Views::default();
+        engine.problem_reporter().advise_commands();
         Figures::tell_endpoint(&engine, address);
         let gatherer = Gatherer::start(&engine)?;
         let serve = move |request: Result<&mut Request<'_>, Refusal>| {

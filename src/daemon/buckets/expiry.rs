@@ -13,7 +13,7 @@ use super::members::{self, Question, ask_each};
 use crate::base::buckets::BUCKET_EXPIRY;
 use crate::base::ids::{SegmentId, ShardId};
 use crate::base::job::{Job, JobSignal};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::daemon::clock::since_epoch;
 use crate::handles::bucket_limits::{old_uploads, old_versions, ruled_buckets};
 use crate::handles::duties::known_bucket_shards;
@@ -132,8 +132,12 @@ impl Look {
                 Err(Halt::Stopped) => return,
                 Err(Halt::Failed(why)) => {
                     let what = format!("old keys or uploads of the bucket {bucket} are not deleted: {why}");
-                    let remedy = "the node tries again by itself; `ringway cluster` shows the other problems";
-                    self.problems.push(Problem::new(ProblemKind::ExpiryWaits, what, remedy).in_shard(id));
+                    let remedy = advice!(
+                        "the node tries again by itself; {} shows the other problems",
+                        Action::ShowCluster
+                    );
+                    self.problems
+                        .push(Problem::advising(ProblemKind::ExpiryWaits, what, remedy).in_shard(id));
                 }
             }
         }

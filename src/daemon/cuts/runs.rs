@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 
 /// Number of failures in a row from which on an engine fails again and again.
 const FAILURES_MIN: u32 = 3;
@@ -285,11 +285,13 @@ impl Run {
             RunState::Failed => format!("it has failed on node {node} ({why})"),
             RunState::Interrupted => format!("it was stopped on node {node} ({why}), and none has followed"),
         };
-        let remedy = format!(
+        let remedy = advice!(
             "see the output of `ringway run`, and start it again on a node that is not drained; if the shard needs no \
-             engine any more, run `ringway run --shard {shard} -- true` on a node with its section"
+             engine any more, run {} on a node with its section",
+            Action::RunEngine(ShardId(*shard), "true")
         );
-        let problem = Problem::new(ProblemKind::EngineMissing, format!("no engine runs: {what}"), remedy);
+        let problem =
+            Problem::advising(ProblemKind::EngineMissing, format!("no engine runs: {what}"), remedy);
         Some(problem.in_shard(ShardId(*shard)).of_node(NodeId(*node)))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::members::{Question, ask_all, names};
 use crate::base::job::{Job, JobSignal};
-use crate::base::problems::{Problem, ProblemKind, Severity};
+use crate::base::problems::{Action, Problem, ProblemKind, Severity, advice};
 use crate::handles::engine::Engine;
 use crate::handles::keys::ClusterKeys;
 use crate::s3::{Rules, figures};
@@ -54,8 +54,9 @@ fn difference(nodes: &[u64]) -> Option<Problem> {
         "the access keys of this node's file and environment differ from those of node {}",
         names(nodes)
     );
-    let remedy = "give all nodes the same file, or keep the keys in the cluster with `ringway key add ID`";
-    (!nodes.is_empty()).then(|| Problem::new(ProblemKind::KeysDiffer, what, remedy))
+    let remedy =
+        advice!("give all nodes the same file, or keep the keys in the cluster with {}", Action::AddKey);
+    (!nodes.is_empty()).then(|| Problem::advising(ProblemKind::KeysDiffer, what, remedy))
 }
 
 fn own_problems(rules: &Rules, of_cluster: &AccessKeys, has_plain_links: bool) -> Vec<Problem> {
@@ -63,11 +64,13 @@ fn own_problems(rules: &Rules, of_cluster: &AccessKeys, has_plain_links: bool) -
     let mut problems = Vec::from_iter(twice.map(|key| {
         let what =
             format!("the id {:?} is refused, because the cluster and this node's file both have it", key.id);
-        Problem::new(ProblemKind::KeysDiffer, what, "delete it from the file, or run `ringway key remove ID`")
+        let remedy = advice!("delete it from the file, or run {}", Action::RemoveKey);
+        Problem::advising(ProblemKind::KeysDiffer, what, remedy)
     }));
     if of_cluster.by_id.is_empty() && rules.keys.key.is_empty() {
         let what = "S3 refuses every request, because there is no access key";
-        let problem = Problem::new(ProblemKind::ConfigNotInForce, what, "run `ringway key add ID`");
+        let problem =
+            Problem::advising(ProblemKind::ConfigNotInForce, what, advice!("run {}", Action::AddKey));
         problems.push(problem.with_severity(Severity::Notice));
     } else if !of_cluster.by_id.is_empty() && has_plain_links && !rules.settings.allows_plain {
         let what = "the secrets of the cluster's access keys may travel unencrypted between the nodes";

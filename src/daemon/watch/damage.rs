@@ -8,15 +8,13 @@ use std::fs;
 
 use super::COMMIT_TIMEOUT;
 use crate::base::ids::Digest;
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::flows::directory::walk::Facts;
 use crate::handles::shard::Shard;
 use crate::store::blocking::digests::tree_digest;
 
 const MESSAGE: &str = "the file has its registered size and time, and other bytes; either a program or the disk has \
                        changed it";
-const REMEDY: &str = "if these bytes are right, touch the file; if not, `ringway repair --shard N --restore PATH` \
-                      brings the registered ones back";
 
 /// Files with other bytes, each with the root of its segment.
 #[derive(Default)]
@@ -51,6 +49,12 @@ impl Damage {
     }
 
     pub(super) fn problems(&self) -> impl Iterator<Item = Problem> {
-        self.0.keys().map(|path| Problem::new(ProblemKind::FileChanged, MESSAGE, REMEDY).at_path(path))
+        let remedy = advice!(
+            "if these bytes are right, touch the file; if not, {} brings the registered ones back",
+            Action::RestoreFile
+        );
+        self.0.keys().map(move |path| {
+            Problem::advising(ProblemKind::FileChanged, MESSAGE, remedy.clone()).at_path(path)
+        })
     }
 }

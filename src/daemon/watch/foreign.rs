@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::problems::not_registered;
 use super::scan::{Known, Scan, facts};
 use crate::base::ids::Digest;
-use crate::base::problems::Problem;
+use crate::base::problems::{Action, Advice, Problem, advice};
 use crate::flows::directory::walk::Facts;
 use crate::handles::shard::Shard;
 use crate::shard::types::change::ChangeError;
@@ -123,11 +123,14 @@ impl ForeignFiles {
     }
 
     /// Returns the remedy for a file that `compare` has found to differ.
-    pub(super) fn remedy(&self, path: &str) -> Option<&'static str> {
-        self.differing.contains(path).then_some(
-            "`ringway repair --shard N --update PATH` registers this file, and `ringway repair --shard N --restore \
-             PATH` brings the other one back",
-        )
+    pub(super) fn remedy(&self, path: &str) -> Option<Advice> {
+        self.differing.contains(path).then(|| {
+            advice!(
+                "{} registers this file, and {} brings the other one back",
+                Action::UpdateFile,
+                Action::RestoreFile
+            )
+        })
     }
 
     /// Returns a problem for each vanished file that the other nodes keep.
@@ -140,13 +143,13 @@ impl ForeignFiles {
             }
         }
         let why = "the file is removed here only, as this node has no record of registering it";
-        let id = shard.id();
-        let remedy = format!(
-            "`ringway delete --shard {id} PATH` deletes it on every node, and `ringway deletions discard --shard {id}` \
-             brings it back"
+        let remedy = advice!(
+            "{} deletes it on every node, and {} brings it back",
+            Action::DeleteFile,
+            Action::DiscardDeletions
         );
         let unknown = self.removed.iter().filter(|path| !known.contains_key(*path));
-        Ok(unknown.map(|path| not_registered(why, &remedy).at_path(path)).collect())
+        Ok(unknown.map(|path| not_registered(why, remedy.clone()).at_path(path)).collect())
     }
 
     /// Returns the files that may have been written to in place.

@@ -221,7 +221,7 @@ impl Outlines {
             let mut bytes = Vec::new();
             segment.file.take(Outline::BYTES_MAX).read_to_end(&mut bytes)?;
             let outline =
-                Outline::decode(&bytes, root).ok_or(format!("{path} is damaged; run `ringway scrub`"))?;
+                Outline::decode(&bytes, root).ok_or(format!("{path} is damaged; scrub the shard"))?;
             match self.is_own(origin) {
                 true => self.own.0.extend(outline.0),
                 false => self.foreign.extend(outline.0),

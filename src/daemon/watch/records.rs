@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use super::deletions::Hold;
 use super::scan::Known;
 use crate::base::ids::ShardId;
-use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::base::problems::{Action, Problem, ProblemKind, ProblemReporter, advice};
 use crate::store::blocking::new_file::write_anew;
 
 /// Extension of the file that has the generation of the shard.
@@ -103,11 +103,12 @@ impl HeldRecord {
                 "files have vanished from the directory, and are not deleted on any node: {files} with {bytes} bytes, \
                  such as {first:?}{unrecorded}"
             );
-            let remedy = format!(
-                "mount the disk if it is missing; on this node, `ringway deletions discard --shard {id}` brings the \
-                 files back, and `ringway deletions confirm --shard {id}` deletes them"
+            let remedy = advice!(
+                "mount the disk if it is missing; on this node, {} brings the files back, and {} deletes them",
+                Action::DiscardDeletions,
+                Action::ConfirmDeletions
             );
-            Problem::new(ProblemKind::DeletionsHeld, message, remedy).in_shard(id)
+            Problem::advising(ProblemKind::DeletionsHeld, message, remedy).in_shard(id)
         }));
     }
 }

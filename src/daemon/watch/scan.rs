@@ -12,7 +12,7 @@ use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::flows::cuts::{At, Changes, Kind, Listing, LocalDisk, Source, Stat};
 use crate::flows::directory::path_filter::PathFilter;
 use crate::flows::directory::walk::Facts;
@@ -242,11 +242,8 @@ impl Scanner {
             if scan.files.remove(&tail.path).is_none() {
                 continue;
             }
-            let remedy = format!(
-                "let its engine seal it; if it is abandoned, run `ringway cluster remove-growing --shard {} PATH`",
-                tail.shard
-            );
-            problems.push(not_registered("a growing file has the path", &remedy).at_path(&tail.path));
+            let remedy = advice!("let its engine seal it; if it is abandoned, run {}", Action::RemoveTail);
+            problems.push(not_registered("a growing file has the path", remedy).at_path(&tail.path));
             scan.opaque.insert(tail.path);
         }
         Some(before - scan.files.len())
@@ -291,7 +288,7 @@ impl Scanner {
             self.mounts.record().display()
         );
         for folder in displaced {
-            problems.push(not_registered(why, &remedy).at_path(&folder));
+            problems.push(not_registered(why, remedy.as_str()).at_path(&folder));
             scan.files.retain(|path, _| !folders(path).any(|above| above == folder));
             scan.lacking.get_or_insert_with(|| folder.clone());
             scan.opaque.insert(folder);

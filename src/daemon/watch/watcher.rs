@@ -256,7 +256,7 @@ impl Watcher {
         self.is_settled &= !self.plan.is_unstored && !self.foreign.has_removals();
         for (path, (_, why)) in self.plan.refused.iter().filter(|(path, _)| !self.damage.has(path)) {
             let remedy = self.foreign.remedy(path);
-            problems.push(not_registered(why, remedy.unwrap_or(EXCLUDE)).at_path(path));
+            problems.push(not_registered(why, remedy.unwrap_or_else(|| EXCLUDE.into())).at_path(path));
         }
         problems.extend(self.damage.problems());
         if is_leaving {
@@ -303,7 +303,7 @@ impl Watcher {
             "set `engine = \"{engine}\"` in [register.{}], as docs/engines.md describes",
             self.shard.id()
         );
-        problems.push(not_registered(&why, &remedy));
+        problems.push(not_registered(&why, remedy));
         true
     }
 

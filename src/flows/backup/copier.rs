@@ -107,7 +107,7 @@ impl Copier<'_> {
                 return writer.store(staging, &entry).map(|()| Ok(entry));
             }
         }
-        Ok(Err((GapKind::Damaged, "it arrives damaged; run `ringway scrub` on the node".to_owned())))
+        Ok(Err((GapKind::Damaged, "it arrives damaged; scrub the shard on the node".to_owned())))
     }
 }
 

@@ -11,6 +11,7 @@ use super::document::{Backup, Document, Entry, VERSION, read_json, time_of};
 use super::error::BackupError;
 use super::report::{BackupCheck, BackupGap, BackupList, BackupNote, BackupSummary, GapKind};
 use crate::base::digest::FlatHasher;
+use crate::base::problems::{Action, Tools, advice};
 use crate::store::blocking::digests::{each_chunk_on_disk, leave_cache, open_regular};
 
 /// File that marks the directory as one of backups.
@@ -69,7 +70,9 @@ impl Backups {
             Ok(facts) if facts.is_dir() => Ok(Self { dir: dir.to_owned() }),
             Err(error) if !is_absent(&error) => Err(BackupError::disk(dir)(error)),
             Ok(_) | Err(_) => {
-                let why = "no backups are here; `ringway backup create` makes the first one";
+                let why =
+                    advice!("no backups are here; {} makes the first one", Action::CreateBackup.or_call())
+                        .text(Tools::Commands);
                 Err(BackupError::Request { why: format!("{}: {why}", dir.display()) })
             }
         }

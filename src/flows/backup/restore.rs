@@ -18,7 +18,7 @@ use super::target::RestoreTarget;
 use super::writer::flush_path;
 use crate::base::buckets::{bucket_of, describes_bucket};
 use crate::base::ids::ShardId;
-use crate::base::problems::ProblemKind;
+use crate::base::problems::{Action, ProblemKind, Tools, advice};
 use crate::flows::backup::claims;
 use crate::flows::cut_format::saved::is_head;
 use crate::handles::restore::{RestoredFiles, RestoredObject};
@@ -145,7 +145,8 @@ impl Backups {
             && let Some(cluster) = target.cluster_report()?
         {
             let present = Settings::new(&cluster, &target.placed_shards()?);
-            restore.report.differences = saved.differences(&present, |shard| options.has_shard(shard));
+            let tools = Tools::of_node(target.has_endpoint());
+            restore.report.differences = saved.differences(&present, |shard| options.has_shard(shard), tools);
         }
         parts.iter().try_for_each(|(shard, files)| restore.shard(target, ShardId(*shard), files))?;
         restore.end()
@@ -385,13 +386,10 @@ impl<'a> Restore<'a> {
         let Some(cut) = cut else { return filled };
         if let Err(BackupError::Node(NodeError::Refused(why))) = &filled {
             // No node gets the lease of an empty shard by itself.
-            let command = format!(
-                "ringway cluster hand-over writer --shard {shard} --to {}",
-                target.node_config().node
-            );
-            return Err(
-                NodeError::Refused(format!("{why}; `{command}` gives this node the writer lease")).into()
-            );
+            let hand_over =
+                Action::HandOver { lease: "writer", shard: Some(shard), to: target.node_config().node };
+            let why = advice!("{why}; {} gives this node the writer lease", hand_over);
+            return Err(NodeError::Refused(why.text(Tools::of_node(target.has_endpoint()))).into());
         }
         filled?;
         let needed = cut.segments();
@@ -484,9 +482,12 @@ impl<'a> Restore<'a> {
         match reopen(target, shard, entry) {
             Ok(true) => self.count(shard.0, entry),
             Ok(false) => {
-                let why = "the shard has a growing file with other content under this path; remove that first \
-                           (`ringway cluster remove-growing`), or restore elsewhere";
-                self.fail(shard.0, entry, GapKind::Occupied, why);
+                let why = advice!(
+                    "the shard has a growing file with other content under this path; remove that first ({}), or \
+                     restore elsewhere",
+                    Action::RemoveTail
+                );
+                self.fail(shard.0, entry, GapKind::Occupied, why.text(Tools::of_node(target.has_endpoint())));
             }
             Err(NodeError::Refused(why)) => self.refused(shard, entry, why)?,
             Err(error) => return Err(error.into()),

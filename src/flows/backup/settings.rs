@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::report::plain;
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::problems::{Action, Tools, advice};
 use crate::shard::types::duties::{ClusterReport, LeaseStatus};
 use crate::shard::types::placement::PlacementReport;
 
@@ -60,7 +62,12 @@ impl Settings {
     }
 
     /// Returns a line for each setting in which the `present` cluster differs, with the command that restores it.
-    pub(super) fn differences(&self, present: &Self, has_shard: impl Fn(u32) -> bool) -> Vec<String> {
+    pub(super) fn differences(
+        &self,
+        present: &Self,
+        has_shard: impl Fn(u32) -> bool,
+        tools: Tools,
+    ) -> Vec<String> {
         let is_chosen = |lease: &&Lease| lease.shard.is_none_or(&has_shard);
         let mut lines = Vec::new();
         for saved in self.leases.iter().filter(is_chosen) {
@@ -72,19 +79,24 @@ impl Settings {
                 None => "is off".to_owned(),
             };
             let Lease { mode, silence_millis, cool_down_millis, hand_over_millis, .. } = saved;
-            lines.push(format!(
-                "{} was {mode}, and now {now}; to restore it, run `{} {mode} --silence {silence_millis} --cool-down \
-                 {cool_down_millis} --hand-over {hand_over_millis}`",
-                saved.name(),
-                saved.command()
-            ));
+            let name = saved.name();
+            let rule = format!(
+                "{mode} --silence {silence_millis} --cool-down {cool_down_millis} --hand-over {hand_over_millis}"
+            );
+            lines.push(
+                advice!("{name} was {mode}, and now {now}; to restore it, run {}", saved.set(&rule))
+                    .text(tools),
+            );
         }
         for now in present.leases.iter().filter(is_chosen).filter(|now| self.rule_like(now).is_none()) {
             let name = now.name();
             let mode = &now.mode;
-            let command = now.command();
+
             let was = if now.shard.is_some() { "had the cluster's rule" } else { "was off" };
-            lines.push(format!("{name} {was}, and now is {mode}; to restore that, run `{command} off`"));
+            lines.push(
+                advice!("{name} {was}, and now is {mode}; to restore that, run {}", now.set("off"))
+                    .text(tools),
+            );
         }
         for pin in self.pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
             let FixedHolder { shard, node } = pin;
@@ -92,12 +104,15 @@ impl Settings {
                 lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"));
                 continue;
             }
-            let (was, now, command) =
-                if self.pins.contains(pin) { ("was", "is not", "pin") } else { ("was not", "is", "unpin") };
-            lines.push(format!(
-                "shard {shard} {was} pinned to node {node}, and now {now}; to restore that, run `ringway cluster \
-                 {command} --shard {shard} --node {node}`"
-            ));
+            let (was, now, action) = match self.pins.contains(pin) {
+                true => ("was", "is not", Action::Pin(ShardId(*shard), NodeId(*node))),
+                false => ("was not", "is", Action::Unpin(ShardId(*shard), NodeId(*node))),
+            };
+            let line = advice!(
+                "shard {shard} {was} pinned to node {node}, and now {now}; to restore that, run {}",
+                action
+            );
+            lines.push(line.text(tools));
         }
         lines.iter().map(|line| plain(line)).collect()
     }
@@ -120,9 +135,8 @@ impl Lease {
         format!("the {} lease{of}", self.lease)
     }
 
-    /// Returns the command that sets this lease, up to the value of `--mode`.
-    fn command(&self) -> String {
-        let shard = self.shard.map(|shard| format!(" --shard {shard}")).unwrap_or_default();
-        format!("ringway cluster lease {}{shard} --mode", self.lease)
+    /// Returns the action that gives this lease a rule.
+    fn set<'a>(&'a self, rule: &'a str) -> Action<'a> {
+        Action::SetLease { lease: &self.lease, shard: self.shard.map(ShardId), rule }
     }
 }

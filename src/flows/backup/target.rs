@@ -6,6 +6,7 @@ use super::error::NodeError;
 use super::source::{unavailable, unreachable};
 use crate::base::config::NodeConfig;
 use crate::base::ids::{Digest, Nanos, ShardId};
+use crate::base::problems::Tools;
 use crate::handles::engine::Engine;
 use crate::handles::restore::RestoredFiles;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
@@ -21,6 +22,12 @@ const REGISTER_TIME: Nanos = Nanos::from_secs(60);
 pub trait RestoreTarget {
     /// Returns the configuration of the node.
     fn node_config(&self) -> &NodeConfig;
+
+    /// Returns whether the node has an admin endpoint, so that a report may advise commands.
+    #[doc(hidden)]
+    fn has_endpoint(&self) -> bool {
+        true
+    }
 
     /// Returns the placement of the shards.
     ///
@@ -96,6 +103,11 @@ pub trait RestoreTarget {
 impl RestoreTarget for Engine {
     fn node_config(&self) -> &NodeConfig {
         self.config()
+    }
+
+    #[doc(hidden)]
+    fn has_endpoint(&self) -> bool {
+        self.tools() == Tools::Commands
     }
 
     fn placed_shards(&self) -> Result<PlacementReport, NodeError> {

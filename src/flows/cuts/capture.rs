@@ -12,7 +12,7 @@ use super::keeper::Keeper;
 use super::listing::{Seen, UNREADABLE};
 use super::rules::{Class, Rank};
 use super::tenure::Tenure;
-use super::trouble::{EXCLUDE, IN_PLACE, Trouble, on};
+use super::trouble::{EXCLUDE, Trouble, on, rename_marker};
 use crate::base::broken::{self, Broken};
 use crate::flows::cut_format::format::{Content, Entry, Piece};
 use crate::store::blocking::paths::split;
@@ -173,7 +173,7 @@ impl<H: Host> Keeper<H> {
             };
             let is_whole = tenure.is_confirmed || self.rules.is_appended(path);
             if !is_whole && (self.host.is_open(path) || (stat.bytes == 0 && is_torn())) {
-                return Err(Trouble::at(path, "the marker is empty, or is being written", IN_PLACE));
+                return Err(Trouble::at(path, "the marker is empty, or is being written", rename_marker()));
             }
         }
         let later = open.into_iter().filter(|(_, modified)| Some(*modified) > newest);

@@ -13,7 +13,7 @@ use super::kept::{Losses, is_lost};
 use super::memory::Known;
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{CLUSTER, IN_PLACE, Trouble, on, on_memory, on_path};
+use super::trouble::{Trouble, on, on_memory, on_path, rename_marker, wait_for_cluster};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::Nanos;
 use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
@@ -220,12 +220,16 @@ impl<H: Host> Keeper<H> {
             let before = &draft.captured[&path].stat;
             if !now.is_same_file(before) {
                 if self.rules.class(&path) != Class::Data {
-                    return Err(Trouble::at(&path, "the marker is written in place", IN_PLACE));
+                    return Err(Trouble::at(&path, "the marker is written in place", rename_marker()));
                 } else if now.bytes == before.bytes
                     && draft.captured.keys().any(|path| self.rules.class(path) != Class::Data)
                 {
                     // A marker may name a file that has only got another time.
-                    return Err(Trouble::at(&path, "it has changed while its cut was on the way", CLUSTER));
+                    return Err(Trouble::at(
+                        &path,
+                        "it has changed while its cut was on the way",
+                        wait_for_cluster(),
+                    ));
                 }
                 draft.captured.remove(&path);
                 draft.unsent.remove(piece);

@@ -14,12 +14,11 @@ use super::rules::Class;
 use super::trouble::Trouble;
 use crate::base::ids::Nanos;
 use crate::base::log_target;
+use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::format::{Entry, Head};
 
 /// Interval at which the copies are compared with their pieces.
 const VERIFY_INTERVAL: Nanos = Nanos::from_secs(24 * 3600);
-const UNCOMPARED: &str =
-    "start the nodes that are down; `ringway deletions confirm --shard N` accepts the file as it is";
 
 impl<H: Host> Keeper<H> {
     /// Returns whether only the inode or the node's notes tell a file from that of the last cut. An engine may
@@ -57,7 +56,11 @@ impl<H: Host> Keeper<H> {
             let stat = self.listing.entries[&path].clone();
             let entry = self.tree.entries[&path].clone();
             let is_equal = self.is_part_of(&path, &entry).await.map_err(|trouble| {
-                Trouble::at(&path, format!("it cannot be compared with the last cut: {trouble}"), UNCOMPARED)
+                let remedy = advice!(
+                    "start the nodes that are down; {} accepts the file as it is",
+                    Action::ConfirmDeletions
+                );
+                Trouble::at(&path, format!("it cannot be compared with the last cut: {trouble}"), remedy)
             })?;
             if is_equal {
                 let piece = self.host.disk().stat(At::Directory(&entry.pieces()[0].path(&path)));

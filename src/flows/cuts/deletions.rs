@@ -11,7 +11,7 @@ use super::kept::Kept;
 use super::order::Order;
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{RESTORE, Trouble};
+use super::trouble::{Trouble, restore_files};
 use crate::base::ids::ShardId;
 use crate::base::log_target;
 use crate::flows::cut_format::format::{Content, Entry, Head, Keeping};
@@ -145,7 +145,7 @@ impl<H: Host> Keeper<H> {
         let Some((path, _)) = self.gone_files().find(|(path, _)| !shown.held.contains_key(*path)) else {
             return Ok(());
         };
-        let trouble = Trouble::at(path, "it has gone too, and is not confirmed", RESTORE);
+        let trouble = Trouble::at(path, "it has gone too, and is not confirmed", restore_files());
         tenure.is_confirmed = false;
         tenure.captured.clear();
         self.answer(|request| request == CutRequest::Confirm, &Err(Shown::CHANGED.to_owned()));

@@ -14,6 +14,7 @@ use super::trouble::{Trouble, on};
 use crate::base::ids::Nanos;
 use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::base::log_target;
+use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::format::Keeping;
 use crate::flows::cut_format::saved::real_path;
 use crate::shard::types::change::{Change, NewSegment};
@@ -81,8 +82,10 @@ impl<H: Host> Keeper<H> {
         let hidden = self.segments(SegmentFilter::All, &is_wanted).await?;
         if let Some(lacking) = hidden.iter().find(|one| !is_cut_file(&one.path)) {
             let why = "the shard lists this file, and the first cut would lack it";
-            let remedy = "start the node that has the file, or hand the lease over to it; `ringway delete \
-                          --shard N PATH` gives the file up";
+            let remedy = advice!(
+                "start the node that has the file, or hand the lease over to it; {} gives the file up",
+                Action::DeleteFile
+            );
             return Err(Trouble::at(&lacking.path, why, remedy));
         }
         // These segments have been garbage since the last cut at least. A wrong clock leaves them half of their time.

@@ -7,7 +7,7 @@ use super::keeper::Keeper;
 use super::listing::UNREADABLE;
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{EXCLUDE, RESTORE, Trouble};
+use super::trouble::{EXCLUDE, Trouble, restore_files};
 use crate::flows::cut_format::format::Entry;
 use crate::store::blocking::paths::folders;
 
@@ -33,13 +33,20 @@ impl<H: Host> Keeper<H> {
             if let Some(folder) =
                 folders(path).find(|folder| !tenure.is_confirmed && self.has_other_disk(folder))
             {
-                return Err(Trouble::at(folder, "the folder is not on the disk of its files", RESTORE));
+                return Err(Trouble::at(
+                    folder,
+                    "the folder is not on the disk of its files",
+                    restore_files(),
+                ));
             }
         }
         let holds = !tenure.is_confirmed && self.holds_deletions();
         // An engine has begun anew in a directory that may have lost its disk.
         if holds && tenure.was_bare && gone.values().any(|entry| entry.lineage().is_some()) {
-            return Err(Trouble::new("it has lost its markers, and lacks files of the last cut", RESTORE));
+            return Err(Trouble::new(
+                "it has lost its markers, and lacks files of the last cut",
+                restore_files(),
+            ));
         }
         Ok(gone.into_keys().map(|path| (path.clone(), None)).collect())
     }

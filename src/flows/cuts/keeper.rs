@@ -22,7 +22,7 @@ use super::trouble::{COMMIT, FROM_BACKUP, Trouble, on, on_memory};
 use super::unclosed::Unclosed;
 use crate::base::ids::Nanos;
 use crate::base::limits::{GENERATION_INDEX_LEAP, PROPOSE_TIMEOUT};
-use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::base::problems::{Action, Problem, ProblemKind, ProblemReporter, advice};
 use crate::flows::cut_format::format::{Content, Entry, Head, Patterns};
 use crate::flows::cut_format::tree::Tree;
 use crate::handles::engine::Engine;
@@ -560,12 +560,12 @@ impl<H: Host> Keeper<H> {
                 return Problem::new(ProblemKind::NotRegistered, message, COMMIT).in_shard(self.shard.id());
             }
             let message = format!("the directory has changes, such as {path:?}, and this node lacks the writer lease");
-            let remedy = format!(
-                "stop the engine here, or give this node the lease with `ringway cluster hand-over writer --shard N \
-                 --to {}`; the next cut of another node moves the changes to the quarantine",
-                self.engine.config().node
+            let remedy = advice!(
+                "stop the engine here, or give this node the lease with {}; the next cut of another node moves the \
+                 changes to the quarantine",
+                Action::HandOver { lease: "writer", shard: Some(self.shard.id()), to: self.engine.config().node }
             );
-            Problem::new(ProblemKind::NotRegistered, message, remedy).in_shard(self.shard.id())
+            Problem::advising(ProblemKind::NotRegistered, message, remedy).in_shard(self.shard.id())
         }));
         if first.is_none() && self.memory.position.writer.is_some() {
             self.refuse_waits(self.first_left_out(&BTreeSet::new()));

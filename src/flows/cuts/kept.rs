@@ -17,6 +17,7 @@ use super::tenure::Tenure;
 use super::trouble::Trouble;
 use crate::base::broken::{self, Broken};
 use crate::base::log_target;
+use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::format::{Entry, Head, Keeping};
 use crate::flows::cut_format::tree::Tree;
 use crate::flows::directory::loss::Loss;
@@ -228,7 +229,7 @@ impl<H: Host> Keeper<H> {
                 Err(LocateError::NotFound) => Ok(None),
                 opened => opened.map(Some).map_err(|why| {
                     let remedy =
-                        "start the nodes that are down; `ringway deletions confirm --shard N` gives it up";
+                        advice!("start the nodes that are down; {} gives it up", Action::ConfirmDeletions);
                     Trouble::new(
                         format!("the kept cut {} cannot be read: {why}", head.summary.number),
                         remedy,

@@ -13,7 +13,7 @@ use super::trouble::{FROM_BACKUP, Trouble, on};
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::ENTRY_BYTES_MAX;
 use crate::base::log_target;
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::flows::cut_format::format::{Basis, Entry, Head, Id, Record};
 use crate::node::calls::find::Located;
 use crate::shard::types::error::LocateError;
@@ -155,8 +155,10 @@ impl<H: Host> Keeper<H> {
                 self.given_up.insert(path.to_owned());
                 return Ok(None);
             }
-            let remedy = "start the nodes that are down; if the file is lost, `ringway deletions confirm --shard N` \
-                          on this node takes the cut without it";
+            let remedy = advice!(
+                "start the nodes that are down; if the file is lost, {} on this node takes the cut without it",
+                Action::ConfirmDeletions
+            );
             let waited = self.host.now().since(since);
             if waited > Nanos::SECOND {
                 self.offered = OfferedDirectory::Unknown;

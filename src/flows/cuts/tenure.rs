@@ -10,7 +10,7 @@ use super::keeper::{Keeper, RETRY, TICK};
 use super::listing::{Seen, UNREADABLE, shown};
 use super::logs::EndedLogs;
 use super::rules::Class;
-use super::trouble::{CLUSTER, COMMIT, EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
+use super::trouble::{COMMIT, EXCLUDE, Trouble, on, rename_marker, restore_files, wait_for_cluster};
 use super::unclosed::Unclosed;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::Nanos;
@@ -99,7 +99,7 @@ impl<H: Host> Keeper<H> {
                 Err(Trouble::Outdated) => break,
                 Err(trouble) => {
                     self.report(Some(&trouble));
-                    if matches!(trouble, Trouble::Failed { remedy: IN_PLACE, .. }) {
+                    if matches!(&trouble, Trouble::Failed { remedy, .. } if *remedy == rename_marker()) {
                         self.rest(TICK).await;
                     } else {
                         self.sleep(RETRY).await;
@@ -238,7 +238,9 @@ impl<H: Host> Keeper<H> {
         };
         let is_asked = self.requests.iter().any(|one| one.request != CutRequest::List);
         let cut = self.cut(tenure, is_last || is_asked).await;
-        self.note_refusal(matches!(&cut, Err(Trouble::Failed { remedy, .. }) if *remedy != CLUSTER));
+        self.note_refusal(
+            matches!(&cut, Err(Trouble::Failed { remedy, .. }) if *remedy != wait_for_cluster()),
+        );
         self.report_left_out(tenure);
         self.answer_lists(cut.as_ref().err()).await;
         let is_whole = matches!(cut, Ok(None));
@@ -382,7 +384,7 @@ impl<H: Host> Keeper<H> {
     fn has_markers(&self, tenure: &mut Tenure) -> Result<bool, Trouble> {
         if self.is_bare() && !tenure.is_confirmed {
             tenure.was_bare = true;
-            return Err(Trouble::new("it has lost its markers", RESTORE));
+            return Err(Trouble::new("it has lost its markers", restore_files()));
         }
         if self.has_state(tenure) || tenure.is_confirmed {
             return Ok(true);
@@ -400,7 +402,7 @@ impl<H: Host> Keeper<H> {
                 Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE)
                     .at_path(shown(path))
             });
-        let held = self.tree.held.problem(RESTORE);
+        let held = self.tree.held.problem(restore_files());
         self.left_out.set(skipped.chain(held).map(|problem| problem.in_shard(self.shard.id())));
     }
 }

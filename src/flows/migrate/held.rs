@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Advice, Problem, ProblemKind};
 
 /// Marked entries of a cut, with their sizes.
 #[derive(Clone, Default, Debug)]
@@ -32,12 +32,12 @@ impl HeldEntries {
     }
 
     /// Returns the problem that lasts until the next cut.
-    pub(in crate::flows) fn problem(&self, remedy: &str) -> Option<Problem> {
+    pub(in crate::flows) fn problem(&self, remedy: Advice) -> Option<Problem> {
         let first = self.0.keys().next()?;
         let count = self.0.len();
         let message = format!(
             "files have vanished from the directory, and stay in the cuts: {count}, such as {first:?}"
         );
-        Some(Problem::new(ProblemKind::DeletionsHeld, message, remedy))
+        Some(Problem::advising(ProblemKind::DeletionsHeld, message, remedy))
     }
 }

@@ -17,6 +17,7 @@ use super::live_listing::{Live, Scanned};
 use crate::base::config::Work;
 use crate::base::ids::Nanos;
 use crate::base::log_target;
+use crate::base::problems::{Action, Tools};
 use crate::base::stats::TransferStats;
 use crate::base::wire::Purpose;
 use crate::flows::pull::endpoint;
@@ -78,9 +79,10 @@ pub enum ServeError {
     },
     /// The directory is an engine's, whose files change together. A pull would take them from several states.
     #[error(
-        "{} is replicated as cuts, and a copy file by file may not open; make a backup with `ringway backup create`, \
-         and restore it to a folder",
-        directory.display()
+        "{} is replicated as cuts, and a copy file by file may not open; make a backup with {}, and restore it to a \
+         folder",
+        directory.display(),
+        Action::CreateBackup.or_call().text(Tools::Commands)
     )]
     Cuts {
         /// The shard's directory.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::source::TrashSource;
 use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
+use crate::base::problems::Tools;
 use crate::flows::cut_format::saved::real_path;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
@@ -31,6 +32,11 @@ impl EngineAdmin<'_> {
 }
 
 impl TrashSource for Engine {
+    #[doc(hidden)]
+    fn has_endpoint(&self) -> bool {
+        self.tools() == Tools::Commands
+    }
+
     fn trash_page(
         &self,
         shard: ShardId,

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
 use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
-use super::source::{OCCUPIED, OVERWRITTEN, Pieces, UNMATCHED, chosen, place, stage};
+use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage, why_overwritten};
 use crate::base::ids::{Nanos, ShardId};
+use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::saved::has_cuts;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
@@ -31,9 +32,6 @@ const BATCH: usize = 128;
 const NAMED_MAX: usize = 1000;
 /// Time for the shard's leader to answer.
 const WITHIN: Nanos = Nanos::from_secs(30);
-
-/// Reasons why no trash has a deleted file of a cut.
-const LATE: &str = "it gets there a minute after its deletion, unless `ringway deletions list` shows it";
 
 /// Step that follows after a file has its place in the directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -89,7 +87,7 @@ impl EngineAdmin<'_> {
         let (shapes, has_lost) = shapes.transpose()?.unwrap_or_default();
         let unmatched = selection.unmatched(&names, &shapes);
         let mut done = TrashRestored { unasked, watched_by, ..TrashRestored::default() };
-        overwritten.into_iter().for_each(|path| done.fail(path, OVERWRITTEN));
+        overwritten.into_iter().for_each(|path| done.fail(path, why_overwritten(self.engine.tools())));
         let is_wanted = |file: &TrashedFile| file.cause != TrashCause::GivenUp || selection.names(file);
         let has_work = files.iter().any(is_wanted) || !shapes.0.is_empty();
         if !has_work && unmatched.is_empty() && (files.is_empty() || is_writable.is_err()) {
@@ -99,7 +97,13 @@ impl EngineAdmin<'_> {
         for path in unmatched {
             match registered(&shard, &path)?.or(first_with(&shard, &format!("{path}/"))?) {
                 Some(_) => done.present += 1,
-                None if has_cuts(&shard)? => done.fail(path, format!("{UNMATCHED}; {LATE}")),
+                None if has_cuts(&shard)? => {
+                    let why = advice!(
+                        "{UNMATCHED}; it gets there a minute after its deletion, unless {} shows it",
+                        Action::ListDeletions
+                    );
+                    done.fail(path, why.text(self.engine.tools()));
+                }
                 None => done.fail(path, UNMATCHED),
             }
         }

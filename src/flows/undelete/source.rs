@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::selection::TrashSelection;
 use super::shapes::{deleted_shapes, is_outline, place_shapes};
 use crate::base::ids::{Digest, SegmentId, ShardId};
+use crate::base::problems::{Action, Tools, advice};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 use crate::store::blocking::new_file::have_private_directory;
 use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed, Wanted};
@@ -22,9 +23,15 @@ pub(super) const PENDING_PAUSE: Duration = Duration::from_millis(200);
 /// Reason why a path was not restored although it was asked for.
 pub(super) const UNMATCHED: &str = "no trash that answered has this path";
 
-/// Reason why the earlier version of an object was not restored.
-pub(super) const OVERWRITTEN: &str = "it was overwritten, and the earlier version is not brought back; name that with \
-     `--segment`, or give a bucket its time with `ringway bucket restore`";
+/// Returns the reason why the earlier version of an object was not restored.
+pub(super) fn why_overwritten(tools: Tools) -> String {
+    let advice = advice!(
+        "it was overwritten, and the earlier version is not brought back; name that with `--segment`, or give a bucket \
+         its time with {}",
+        Action::RestoreBucket
+    );
+    advice.text(tools)
+}
 
 /// Access to the trashes of all members of a cluster. [`Engine`](crate::Engine) has it. All calls block.
 pub trait TrashSource {
@@ -51,6 +58,12 @@ pub trait TrashSource {
         version: (ShardId, SegmentId, Digest),
         offset: u64,
     ) -> Result<Vec<u8>, TrashError>;
+
+    /// Returns whether the node has an admin endpoint, so that a report may advise commands.
+    #[doc(hidden)]
+    fn has_endpoint(&self) -> bool {
+        true
+    }
 
     /// Returns the selected files of a shard.
     ///
@@ -91,7 +104,8 @@ pub trait TrashSource {
         let mut done = TrashRestored { unasked, ..TrashRestored::default() };
         let matched = [names, Vec::from_iter(overwritten.iter().cloned())].concat();
         selection.unmatched(&matched, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
-        overwritten.into_iter().for_each(|path| done.fail(path, OVERWRITTEN));
+        let tools = Tools::of_node(self.has_endpoint());
+        overwritten.into_iter().for_each(|path| done.fail(path, why_overwritten(tools)));
         if files.is_empty() && shapes.0.is_empty() {
             return Ok(done);
         }

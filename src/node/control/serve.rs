@@ -57,7 +57,9 @@ async fn answer(keeper: &DutyKeeper, peer: NodeId, bytes: &[u8]) -> Result<Vec<u
         Question::Placing(bytes) => answer_placing(&keeper.parts.cores[0], &bytes).await,
         Question::Offers => Ok(encode_value(&own_offers(keeper)).to_vec()),
         Question::Report => Ok(own_report(keeper).await.encode()),
-        Question::Problems => Ok(problems::encode(keeper.parts.problems.list())),
+        Question::Problems => {
+            Ok(problems::encode(keeper.parts.problems.list(), keeper.parts.problems.tools()))
+        }
         Question::Request { work, bytes } => {
             let work = CAPABILITIES.get(usize::from(work)).ok_or("this build does not know the work")?;
             let duty = keeper.board.duty();

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use super::identity::stored_level;
 use crate::base::config::{NodeConfig, UNKNOWN_HOST};
 use crate::base::ids::NodeId;
-use crate::base::problems::{Problem, ProblemKind, Severity};
+use crate::base::problems::{Action, Problem, ProblemKind, Severity, Tools, advice};
 use crate::net::auth::{SecretSet, is_remote};
 use crate::shard::types::access::Access;
 use crate::shard::types::error::OpenError;
@@ -56,11 +56,12 @@ pub(crate) fn check(config: &NodeConfig, secrets: &SecretSet) -> Result<(), Open
             "{REMEDY}. The data root is new. If it replaces a disk in a cluster with plain links, give the \
              permission; a node that joins takes it as --plain"
         ),
-        Ok(Some(level)) if level < KEEPING_LEVEL => format!(
+        Ok(Some(level)) if level < KEEPING_LEVEL => advice!(
             "{REMEDY}. The data root has level {level}, and is unchanged. Stop all nodes before you start one that \
-             way. To keep the configuration and a way back, first upgrade to version 0.1.19, and run \
-             `ringway members raise-level` there"
-        ),
+             way. To keep the configuration and a way back, first upgrade to version 0.1.19, and run {} there",
+            Action::RaiseLevel.or_call()
+        )
+        .text(Tools::Commands),
         Ok(Some(_)) => REMEDY.to_owned(),
     };
     Err(OpenError::Plain { address, remedy })

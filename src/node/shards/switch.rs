@@ -9,7 +9,7 @@ use super::delete::{is_elsewhere, may_have_segments};
 use super::open::open_placed;
 use super::store::store_options;
 use crate::base::ids::{LogIndex, Nanos, ShardId, Term};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::node::control::membership::reconcile::confirmed;
 use crate::node::control::placing::progress::tell_progress;
 use crate::node::control::recovery::command::begin_generation;
@@ -47,11 +47,11 @@ pub(crate) async fn switch(node: &CoreNode, id: ShardId, placement: &Placement) 
     let is_done = waits.is_none();
     let waits = waits.map(|why| {
         let message = format!("the shard was recovered, and this node has not followed: {why}");
-        let remedy = format!(
-            "the node tries again; if the chosen node is lost or cannot go on, stop it and run `ringway cluster \
-             recover --shard {id}` again"
+        let remedy = advice!(
+            "the node tries again; if the chosen node is lost or cannot go on, stop it and run {} again",
+            Action::RecoverShard(id)
         );
-        Problem::new(ProblemKind::RecoveryWaits, message, remedy).in_shard(id)
+        Problem::advising(ProblemKind::RecoveryWaits, message, remedy).in_shard(id)
     });
     let only_here = node.root.stat_name(&list_name(id)).await.ok().map(|_| {
         let config = &node.parts.config;

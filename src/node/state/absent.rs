@@ -55,7 +55,9 @@ impl CoreNode {
         let own = self.parts.config.node;
         let placement = self.admission.placement();
         let why = match (self.shards.get(&id), &placement) {
-            (Some(_), Some(now)) if now.departing.contains_key(&own) => NotHere::Departing,
+            (Some(_), Some(now)) if now.departing.contains_key(&own) => {
+                NotHere::Departing(self.parts.problems.tools())
+            }
             (Some(_), _) => NotHere::Away,
             (None, Some(now)) if !now.runs(own, id) => NotHere::Away,
             (None, _) => self.shards.unopened_cause(id).unwrap_or(NotHere::Opening),

@@ -11,7 +11,7 @@ use super::tail::Tail;
 use super::writing::{Claim, Writing};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::base::wire::{Body, Reader, TailAnswer, TailStep};
 use crate::net::transport::Stream;
 use crate::shard::types::tail::TailError;
@@ -169,11 +169,8 @@ impl Tails {
              later appends",
             best.len()
         );
-        let remedy = format!(
-            "check the engine's data, then run `ringway cluster accept-loss --shard {} PATH`",
-            self.replica.id.0
-        );
-        tail.gap.set([Problem::new(ProblemKind::FileLost, message, remedy)
+        let remedy = advice!("check the engine's data, then run {}", Action::AcceptTailLoss);
+        tail.gap.set([Problem::advising(ProblemKind::FileLost, message, remedy)
             .in_shard(self.replica.id)
             .at_path(tail.path.as_str())]);
         Ok(())

@@ -19,7 +19,7 @@ use crate::base::backoff::Backoff;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::TAIL_SILENCE;
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::raft::GroupRole;
 use crate::shard::types::tail::TailError;
 use crate::state::manifest::{CommandV10, GrowingFile, Opener, Voters};
@@ -237,18 +237,18 @@ impl Tails {
     }
 
     fn incomplete(&self, path: &str, error: &TailError) -> Problem {
-        let accept = format!("`ringway cluster accept-loss --shard {} PATH`", self.replica.id.0);
         let problem = match *error == TailError::Lost {
-            true => Problem::new(
+            true => Problem::advising(
                 ProblemKind::FileLost,
                 "no voter has kept its copy of this growing file",
-                format!("remove the file, or let it go on empty with {accept}"),
+                advice!("remove the file, or let it go on empty with {}", Action::AcceptTailLoss),
             ),
-            false => Problem::new(
+            false => Problem::advising(
                 ProblemKind::GrowingFileBehind,
                 format!("the copies of this growing file without a writer cannot be completed: {error}"),
-                format!(
-                    "check the members and their disks; if voters are gone for good, give their bytes up with {accept}"
+                advice!(
+                    "check the members and their disks; if voters are gone for good, give their bytes up with {}",
+                    Action::AcceptTailLoss
                 ),
             ),
         };

@@ -13,7 +13,7 @@ use super::tail::Tail;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};
 use crate::base::log_target;
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::base::wire::{Body, Tail as Step, TailAnswer, TailStep};
 use crate::state::growing_rules::{History, Records, RecordsStop, is_log_file};
 use crate::uring::{Buffer, Priority, Task, sleep, timeout, yield_now};
@@ -130,9 +130,11 @@ impl Tails {
         let message = format!(
             "the record of a log at offset {offset} is damaged, and no member that answers has a sound copy"
         );
-        let remedy = "start the nodes that are down, and open the log again; \
-                      `ringway cluster remove-growing --shard N PATH` gives the file's records up";
-        let problem = Problem::new(ProblemKind::FileDamaged, message, remedy);
+        let remedy = advice!(
+            "start the nodes that are down, and open the log again; {} gives the file's records up",
+            Action::RemoveTail
+        );
+        let problem = Problem::advising(ProblemKind::FileDamaged, message, remedy);
         tail.damage.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
         LogUnchecked::Damaged { offset }
     }

@@ -16,7 +16,7 @@ use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::{PATH_BYTES_MAX, TAILS_MAX};
 use crate::base::log_target;
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::base::wire::TailStep;
 use crate::raft::VotersGuard;
 use crate::shard::types::tail::TailError;
@@ -303,18 +303,19 @@ impl Tails {
         let (message, remedy) = match is_written {
             true => (
                 "a change of the voters waits until the writer has copied this growing file to them",
-                "check the connections, disks and rate limits of the writer and the new voters".to_owned(),
+                "check the connections, disks and rate limits of the writer and the new voters".into(),
             ),
             false => (
                 "a change of the voters waits, because this growing file has no writer that copies it to them",
-                format!(
-                    "let an engine open the file, or give its bytes up on this node: `ringway cluster \
-                     accept-loss --shard {} PATH`, or `ShardAdmin::accept_tail_loss`",
-                    self.replica.id.0
+                advice!(
+                    "let an engine open the file, or give its bytes up on this node: {}",
+                    Action::AcceptTailLoss.or_call()
                 ),
             ),
         };
-        Problem::new(ProblemKind::GrowingFileBehind, message, remedy).in_shard(self.replica.id).at_path(path)
+        Problem::advising(ProblemKind::GrowingFileBehind, message, remedy)
+            .in_shard(self.replica.id)
+            .at_path(path)
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::state::Replication;
 use crate::base::ids::{LogIndex, NodeId, SegmentId};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::raft::Group;
 use crate::state::growing_rules::is_log_file;
 use crate::state::manifest::{Entry, State};
@@ -116,11 +116,12 @@ impl Replication {
 
     /// Returns the problems of files that were removed from the directory, and that the shard still lists.
     pub(crate) fn removal_problems(&self) -> Vec<Problem> {
-        let keeps = "`ringway deletions discard --shard N` or `ShardAdmin::restore_missing_files`";
+        let keeps = || Action::RestoreMissingFiles.or_call();
         let what = "the file had vanished and is back, because the node could not take that for a deletion";
         let remedy =
-            format!("if it is to go, run `ringway delete --shard N PATH` and remove it; {keeps} keeps it");
-        let returned = |path| Problem::new(ProblemKind::NotRegistered, what, remedy.clone()).at_path(path);
+            advice!("if it is to go, run {} and remove it; {} keeps it", Action::DeleteFile, keeps());
+        let returned =
+            |path| Problem::advising(ProblemKind::NotRegistered, what, remedy.clone()).at_path(path);
         let mut problems = Vec::from_iter(self.returned_files().into_iter().take(NAMED_MAX).map(returned));
         let unnamed = self.paths_of(self.replica.store.custody.left_unnamed());
         problems.extend(unnamed.first().map(|first| {
@@ -128,9 +129,11 @@ impl Replication {
             let what = format!(
                 "files are removed from the directory and not deleted yet: {count}, such as {first:?}"
             );
-            let remedy =
-                format!("let the watcher or the adapter commit the deletions; {keeps} brings the files back");
-            Problem::new(ProblemKind::NotRegistered, what, remedy)
+            let remedy = advice!(
+                "let the watcher or the adapter commit the deletions; {} brings the files back",
+                keeps()
+            );
+            Problem::advising(ProblemKind::NotRegistered, what, remedy)
         }));
         problems
     }

@@ -8,7 +8,7 @@ use super::state::Replication;
 use crate::base::config::Work;
 use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::net::transfer::{Announced, Driver, Sources, Trouble};
 use crate::shard::replica::segment_want;
 use crate::shard::types::absence::Absence;
@@ -267,23 +267,30 @@ fn problem(why: Absence, detail: Option<String>) -> Problem {
     let (kind, remedy) = match why {
         Absence::Lost => (
             ProblemKind::FileLost,
-            "put the file under its path on one node, from a backup or a removed node, or give it up with \
-             `ringway delete --shard N PATH`",
+            advice!(
+                "put the file under its path on one node, from a backup or a removed node, or give it up with {}",
+                Action::DeleteFile
+            ),
         ),
         Absence::Unavailable => (
             ProblemKind::FileUnavailable,
-            "start the nodes that are down, check the network, and repair or remove nodes that stay behind; `ringway \
-             cluster` shows them; if all nodes answer, run `ringway scrub --shard N` on each holder",
+            advice!(
+                "start the nodes that are down, check the network, and repair or remove nodes that stay behind; {} \
+                 shows them; if all nodes answer, run {} on each holder",
+                Action::ShowCluster,
+                Action::Scrub
+            ),
         ),
         Absence::Blocked => (
             ProblemKind::FileBlocked,
-            "move away what is in the way of the path, or repair the disk or its permissions; the node tries again",
+            "move away what is in the way of the path, or repair the disk or its permissions; the node tries again"
+                .into(),
         ),
         Absence::Damaged => {
-            (ProblemKind::FileDamaged, "the node repairs the file as soon as another node serves it")
+            (ProblemKind::FileDamaged, "the node repairs the file as soon as another node serves it".into())
         }
-        Absence::DiskFull => (ProblemKind::DiskFull, "free some space; fetching resumes by itself"),
+        Absence::DiskFull => (ProblemKind::DiskFull, "free some space; fetching resumes by itself".into()),
     };
     let message = detail.map_or_else(|| why.to_string(), |detail| format!("{why} ({detail})"));
-    Problem::new(kind, message, remedy)
+    Problem::advising(kind, message, remedy)
 }

@@ -5,7 +5,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::error::{OUTCOME_UNKNOWN, no_leader};
 use super::reply::{NODE_STOPPED, NoAnswer, Replier};
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::problems::Problem;
+use crate::base::problems::{Action, Problem, Tools, advice};
 use crate::state::cluster::{
     Capability, Duty, Holders, LeaseId, LeaseKind, LeaseRule, MoveReason, ReplicaState,
 };
@@ -354,11 +354,17 @@ pub enum DutyError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
     /// The hand-over of a directory has begun, and goes on after the time-out.
-    #[error(
-        "the hand-over has begun, and still waits for the holder's last cut or the successor's copy; `ringway \
-         cluster` shows its progress"
-    )]
+    #[error("{}", hand_over_waits(Tools::Calls))]
     HandOverWaits,
+}
+
+fn hand_over_waits(tools: Tools) -> String {
+    let advice = advice!(
+        "the hand-over has begun, and still waits for the holder's last cut or the successor's copy; {} shows its \
+         progress",
+        Action::ShowCluster
+    );
+    advice.text(tools)
 }
 
 /// Error: the duty of this node's engine does not include the work.
@@ -476,6 +482,11 @@ impl ClusterMember {
 }
 
 impl DutyError {
+    /// Returns the text for a command. `Display` has the one for a caller of the library.
+    pub(crate) fn for_command(&self) -> String {
+        if *self == Self::HandOverWaits { hand_over_waits(Tools::Commands) } else { self.to_string() }
+    }
+
     /// Returns whether a retry may succeed without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {

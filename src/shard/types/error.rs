@@ -10,6 +10,7 @@ use super::sync::SyncError;
 use super::tail::{FollowError, TailError};
 use crate::base::config::ConfigError;
 use crate::base::ids::{LogIndex, NodeId, ShardId};
+use crate::base::problems::{Action, Tools};
 use crate::raft;
 use crate::state::cluster::Holders;
 use crate::uring::Errno;
@@ -115,7 +116,8 @@ pub enum OpenError {
     /// The root is older than version 0.1.19, and its lift would shut out a running member. Nothing was changed.
     #[error(
         "node {node} runs an older version, and this data root is below level 19; stop all nodes and \
-         start them with this version, or first upgrade to 0.1.19 and run `ringway members raise-level` there"
+         start them with this version, or first upgrade to 0.1.19 and run {} there",
+        Action::RaiseLevel.or_call().text(Tools::Commands)
     )]
     OlderMember {
         /// The member.

@@ -5,6 +5,7 @@ use std::fmt;
 use super::duties::DutyError;
 use super::reply::NoAnswer;
 use crate::base::ids::{NodeId, ShardId};
+use crate::base::problems::{Action, Tools, advice};
 
 /// Options of [`EngineAdmin::recover_shard`](crate::admin::EngineAdmin::recover_shard). The default changes
 /// nothing.
@@ -98,6 +99,13 @@ pub enum ShardRecoveryError {
     Cluster(#[from] DutyError),
 }
 
+impl ShardRecoveryError {
+    /// Returns the text for a command. `Display` has the one for a caller of the library.
+    pub(crate) fn for_command(&self) -> String {
+        if let Self::NeverVotes(node) = self { never_votes(*node, Tools::Commands) } else { self.to_string() }
+    }
+}
+
 impl From<NoAnswer> for ShardRecoveryError {
     fn from(error: NoAnswer) -> Self {
         Self::Cluster(error.into())
@@ -135,12 +143,7 @@ impl fmt::Display for ShardRecoveryError {
                 "node {node} has appends that the node with the furthest log lacks; with --accept-loss they go to its \
                  quarantine"
             ),
-            Self::NeverVotes(node) => {
-                write!(
-                    f,
-                    "node {node} has the furthest log and never votes; give it a vote with `ringway members promote`"
-                )
-            }
+            Self::NeverVotes(node) => f.write_str(&never_votes(*node, Tools::Calls)),
             Self::NotContinued(node) => write!(
                 f,
                 "the recovery is committed, and node {node} has not continued the shard yet; see its problems"
@@ -151,6 +154,11 @@ impl fmt::Display for ShardRecoveryError {
             Self::Cluster(error) => error.fmt(f),
         }
     }
+}
+
+fn never_votes(node: NodeId, tools: Tools) -> String {
+    advice!("node {node} has the furthest log and never votes; give it a vote with {}", Action::Promote(node))
+        .text(tools)
 }
 
 pub(crate) fn list(nodes: &[NodeId]) -> String {

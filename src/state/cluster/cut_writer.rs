@@ -14,6 +14,7 @@ use super::lease::{LeaseId, LeaseMode, Way};
 use super::replicas::ReplicaState;
 use super::state::ClusterState;
 use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::problems::{Action, Advice, advice};
 
 /// Time for which a holder may lack a runner, or be unable to use its directory. A restart takes less.
 pub const WRITER_PATIENCE: Nanos = Nanos::from_secs(10);
@@ -233,30 +234,28 @@ impl WriterChoice<'_> {
 
 impl NoWriter {
     /// Returns the advice for an operator.
-    #[must_use]
-    pub fn remedy(&self, shard: ShardId) -> String {
-        let choose =
-            format!("choose the writer with `ringway cluster hand-over writer --shard {shard} --to NODE`");
-        let each = |nodes: &[NodeId]| {
-            let one = |node| format!("`ringway cluster hand-over writer --shard {shard} --to {node}`");
-            nodes.iter().map(one).collect::<Vec<_>>().join(" or ")
-        };
+    pub(crate) fn remedy(&self, shard: ShardId) -> Advice {
+        let choose = advice!("choose the writer with {}", Action::ChooseWriter(shard));
         match self {
-            Self::AllSilent(_) => "start one of them, or give another node the section".to_owned(),
-            Self::Unheard(_) => format!("start those nodes and see their problems, or {choose}"),
+            Self::AllSilent(_) => "start one of them, or give another node the section".into(),
+            Self::Unheard(_) => advice!("start those nodes and see their problems, or {}", choose),
             Self::Several(nodes) => {
-                format!("run {}; the other nodes move their files to the quarantine", each(nodes))
+                let one =
+                    |to: &NodeId| Action::HandOver { lease: "writer", shard: Some(shard), to: *to }.into();
+                let each = Advice::join(&Vec::from_iter(nodes.iter().map(one)), |each| {
+                    Vec::from_iter(each).join(" or ")
+                });
+                advice!("run {}; the other nodes move their files to the quarantine", each)
             }
-            Self::Barred(node, Unfit::NoSection) => format!(
+            Self::Barred(node, Unfit::NoSection) => advice!(
                 "give node {node} the section and restart it, or remove the files there, which its log names; to let \
-                 them go to the quarantine instead, {choose}"
+                 them go to the quarantine instead, {}",
+                choose
             ),
-            Self::Barred(node, _) => format!(
-                "run `ringway cluster plan --node {node} --duty standalone --priority 100 --drained false`, or {choose}"
-            ),
-            Self::Unused => format!("start the engine with `ringway run --shard {shard} -- COMMAND`"),
+            Self::Barred(node, _) => advice!("run {}, or {}", Action::AllowLeases(*node), choose),
+            Self::Unused => advice!("start the engine with {}", Action::RunEngine(shard, "COMMAND")),
             Self::NoCandidate => {
-                "start another node with the section, and see its problems and its plan".to_owned()
+                "start another node with the section, and see its problems and its plan".into()
             }
         }
     }

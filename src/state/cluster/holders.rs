@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::base::ids::NodeId;
+use crate::base::problems::{Action, Tools, advice};
 
 /// Nodes that hold a shard, at most seven of them, and the reason for which the node that names them takes no call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -18,7 +19,7 @@ pub(crate) enum NotHere {
     #[default]
     Away,
     /// The node has the shard too, and refuses a change because it is being removed.
-    Departing,
+    Departing(Tools),
     /// The shard is placed on the node, which is about to open it.
     Opening,
     /// The shard's log or snapshot is damaged.
@@ -43,7 +44,7 @@ impl Holders {
     /// Returns whether the shard is placed on other nodes only, or is leaving this one.
     #[must_use]
     pub fn is_away(&self) -> bool {
-        matches!(self.why, NotHere::Away | NotHere::Departing)
+        matches!(self.why, NotHere::Away | NotHere::Departing(_))
     }
 
     /// Returns whether this node is opening the shard. The call may succeed here in a moment.
@@ -75,8 +76,12 @@ impl fmt::Display for Holders {
         match self.why {
             NotHere::Away if nodes.is_empty() => return f.write_str("no node holds the shard now"),
             NotHere::Away => return write!(f, "the shard is elsewhere, on these nodes: {list}"),
-            NotHere::Departing => f.write_str(
-                "this node takes no changes, because its removal has begun; `ringway drain --undo` cancels that",
+            NotHere::Departing(tools) => f.write_str(
+                &advice!(
+                    "this node takes no changes, because its removal has begun; {} cancels that",
+                    Action::UndoDrain
+                )
+                .text(tools),
             ),
             NotHere::Opening => f.write_str("this node is opening the shard; try again"),
             NotHere::Damaged => unopened(f, "its log or snapshot is damaged"),

@@ -187,7 +187,7 @@ impl Scene {
         let problems = self.cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
         problems
             .iter()
-            .any(|one| one.kind == ProblemKind::BeingRemoved && one.remedy.contains("drain --undo"))
+            .any(|one| one.kind == ProblemKind::BeingRemoved && one.remedy.contains("Drained(false)"))
     }
 
     fn reports_kept(&self, node: NodeId, path: Option<&str>) -> bool {
@@ -219,7 +219,7 @@ fn leave(seed: u64) -> Result<(), Found> {
     }
     let refused = scene.register(leaver, "late", Durability::Committed)?;
     assert!(matches!(refused, Err(ChangeError::Elsewhere(_))), "{refused:?}");
-    assert!(refused.is_err_and(|error| error.to_string().contains("drain --undo")));
+    assert!(refused.is_err_and(|error| error.to_string().contains("Drained(false)")));
     assert!(scene.until(secs(1), |scene| scene.reports_removal(leaver))?);
     let stays = scene.engine(asked).admin().plan_member(leaver, PlanChange::Drained(false), secs(5));
     assert_eq!(scene.answer(stays)?, Ok(()));

@@ -156,7 +156,7 @@ fn slow_members_that_only_the_builder_names_are_a_problem_until_they_are_added()
     let told = || first.problems().into_iter().find(|one| one.kind == ProblemKind::MemberNotAdded);
     let problem = support::wait::until_some("it is a problem", told);
     assert_eq!(problem.severity, ringway::status::Severity::Degraded);
-    assert!(problem.remedy.contains(&format!("--node 2 --address {address}")), "{problem}");
+    assert!(problem.remedy.contains(&format!("add_member` for node 2 at {address}")), "{problem}");
     cluster.open(2);
     first.admin().add_member(NodeId(2), address, MemberRole::Voter, PATIENCE).wait().expect("added");
     until("the problem ends", || told().is_none());

@@ -59,3 +59,24 @@ fn slow_nodes_return_after_a_crash_and_with_an_empty_disk_inside_a_tokio_test() 
         cluster.shard(1).within(PATIENCE).get("later").await.expect("it catches up");
     });
 }
+
+/// The remedies named commands, although a node of a builder has no admin endpoint.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_has_lost_the_others_advises_calls_of_the_library() {
+    let mut cluster = TestCluster::new(3);
+    cluster.crash(2);
+    cluster.crash(3);
+    let node = cluster.engine(1);
+    let calls = ["`EngineAdmin::remove_member` for node 2", "`EngineAdmin::recover_shard` for shard 0"];
+    let problems = support::wait::until_some("the node advises both calls", || {
+        let lines = ringway::status::Problem::lines(&node.problems()).join("\n");
+        calls.iter().all(|call| lines.contains(call)).then_some(lines)
+    });
+    let warnings = ringway::block_on(node.admin().warnings()).expect("the node runs").join("\n");
+    assert!(warnings.contains(calls[1]), "{warnings}");
+    for command in ["`ringway cluster", "`ringway members"] {
+        assert!(!problems.contains(command) && !warnings.contains(command), "{problems}\n{warnings}");
+    }
+}

@@ -1,4 +1,5 @@
-//! Checks that the command line accepts each command in the remedies of problems, wherever their texts are.
+//! Checks the commands and calls in the remedies of problems, wherever their texts are. The command line accepts each
+//! command, and a node without an admin endpoint names none that needs one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,11 +9,43 @@ use clap::Arg;
 use super::command::grammar;
 
 /// Words by which a file is known to have remedies.
-const SIGNS: [&str; 5] = ["Problem::new(", "Trouble::new(", "Trouble::at(", "fn remedy(", "let remedy"];
+const SIGNS: [&str; 7] = [
+    "enum Action",
+    "Problem::advising(",
+    "Problem::new(",
+    "Trouble::new(",
+    "Trouble::at(",
+    "fn remedy(",
+    "let remedy",
+];
 /// Values that the list of problems puts in.
 const FILLED: [&str; 3] = ["N", "PATH", "FILE"];
 /// Values that only the operator knows.
 const CHOSEN: [&str; 7] = ["CONFIG", "DIR", "ZONE", "NODE", "COMMAND", "ID", "NAME"];
+/// File of the actions, which read as commands or as calls.
+const ACTIONS: &str = "base/problems/action.rs";
+/// Beginnings of the paths whose texts only a command gets. A quota too exists only by a command.
+const FOR_COMMANDS: [&str; 15] = [
+    "bin/",
+    "daemon/admin/",
+    "daemon/buckets/change.rs",
+    "daemon/buckets/plan.rs",
+    "daemon/cuts/requests.rs",
+    "daemon/cuts/runners.rs",
+    "daemon/keys/change.rs",
+    "daemon/metrics/",
+    "daemon/overview/",
+    "daemon/watch/deletions.rs",
+    "daemon/watch/leaving.rs",
+    "flows/cuts/deletions.rs",
+    "flows/cuts/land.rs",
+    "flows/cuts/wait.rs",
+    "s3/quota.rs",
+];
+
+fn src() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+}
 
 fn sources(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("an entry").path());
@@ -25,8 +58,12 @@ fn commands(source: &str) -> Vec<String> {
     let lines = code.lines().map(str::trim).filter(|line| !line.starts_with("//"));
     let code = lines.collect::<Vec<_>>().join("\n").replace("\\\n", "");
     let command = |rest: &str| {
-        let samples =
-            [("{}{of_shard}", "writer --shard 1"), ("{address}", "127.0.0.1:1"), ("{group}", "--cluster")];
+        let samples = [
+            ("{lease}", "writer"),
+            ("{rule}", "manual"),
+            ("{address}", "127.0.0.1:1"),
+            ("{group}", "--cluster"),
+        ];
         let words = rest.split('`').next().unwrap_or_default().to_owned();
         let words = samples.iter().fold(words, |words, (name, sample)| words.replace(name, sample));
         let words = words.split(' ').map(|word| if word.starts_with('{') { "1" } else { word });
@@ -67,11 +104,60 @@ fn refusal(line: &str) -> Option<String> {
     }
 }
 
+/// Returns whether a command asks an admin endpoint.
+fn needs_endpoint(line: &str) -> bool {
+    let program = grammar();
+    let mut words = line.split(' ');
+    let path = std::iter::successors(Some(&program), |command| command.find_subcommand(words.next()?));
+    path.last().is_some_and(|command| command.get_arguments().any(|arg| arg.get_long() == Some("endpoint")))
+}
+
+/// Embedded nodes advised `ringway members remove`, which had no endpoint to ask.
+#[test]
+fn only_actions_name_a_command_that_needs_an_endpoint() {
+    assert!(["cluster", "members remove --node 2", "scrub"].into_iter().all(needs_endpoint));
+    assert!(!["recover --config FILE", "cluster token"].into_iter().any(needs_endpoint));
+    let mut found = Vec::new();
+    for path in sources(&src()) {
+        let name = path.strip_prefix(src()).expect("it is there").to_string_lossy().into_owned();
+        if name == ACTIONS
+            || name.ends_with("tests.rs")
+            || FOR_COMMANDS.iter().any(|one| name.starts_with(one))
+        {
+            continue;
+        }
+        let lines = commands(&fs::read_to_string(&path).unwrap_or_default());
+        let asking = lines.into_iter().filter(|line| line != "run" && needs_endpoint(line));
+        found.extend(asking.map(|line| format!("{name}: ringway {line}")));
+    }
+    assert!(found.is_empty(), "use `advice!` with an `Action` for these:\n{}", found.join("\n"));
+}
+
+#[test]
+fn every_call_of_an_action_is_a_documented_method() {
+    let mut methods = Vec::new();
+    for source in sources(&src()).iter().map(|path| fs::read_to_string(path).unwrap_or_default()) {
+        for block in source.split("\nimpl ").skip(1) {
+            let owner = block.split(['<', ' ']).next().unwrap_or_default();
+            let shown = block.split("\n}").next().unwrap_or_default().split("\n\n");
+            let names = shown.filter(|item| !item.contains("doc(hidden)")).filter_map(|item| {
+                item.split_once("\n    pub fn ").and_then(|(_, rest)| rest.split(['(', '<']).next())
+            });
+            methods.extend(names.map(|name| format!("{owner}::{name}")));
+        }
+    }
+    let actions = fs::read_to_string(src().join(ACTIONS)).expect("the file of the actions");
+    let is_call = |part: &&str| part.contains("::") && !part.contains(' ') && *part != "ringway::start";
+    let calls = Vec::from_iter(actions.split('`').filter(is_call));
+    let unknown = Vec::from_iter(calls.iter().filter(|call| !methods.iter().any(|one| one == **call)));
+    assert!(calls.len() > 25 && unknown.is_empty(), "of {} calls: {unknown:?}", calls.len());
+}
+
 #[test]
 fn every_command_in_a_remedy_is_complete() {
     let mut count = 0;
     let mut refused = Vec::new();
-    for path in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")) {
+    for path in sources(&src()) {
         let source = fs::read_to_string(&path).unwrap_or_default();
         // A backup has remedies for its own errors, and no problems.
         let is_other =
@@ -85,7 +171,7 @@ fn every_command_in_a_remedy_is_complete() {
             refused.extend(refusal(&line).map(|why| format!("{}: ringway {line}: {why}", path.display())));
         }
     }
-    assert!(count > 60 && refused.is_empty(), "of {count} commands:\n{}", refused.join("\n"));
+    assert!(count > 40 && refused.is_empty(), "of {count} commands:\n{}", refused.join("\n"));
 }
 
 #[test]

@@ -179,7 +179,9 @@ async fn choose_writer(
         None => {
             let offers = gather_offers(&control.duties, |_| true).await;
             let best = choice(&control.duties, &machine.borrow(), shard, &offers).best();
-            best.map_err(|why| refused(format!("{why}; {}", why.remedy(shard))))?
+            best.map_err(|why| {
+                refused(format!("{why}; {}", why.remedy(shard).text(control.parts.problems.tools())))
+            })?
         }
     };
     let is_member = machine.borrow().node(to).is_some();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::base::ids::{Nanos, NodeId};
-use crate::base::problems::{Problem, ProblemKind, Severity};
+use crate::base::problems::{Action, Problem, ProblemKind, Severity, Tools, advice};
 use crate::base::wire::{DecodeError, decode_value, encode_value};
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
@@ -60,7 +60,7 @@ pub(super) async fn problems_of(
 }
 
 /// Returns the answer to `Question::Problems`.
-pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
+pub(crate) fn encode(problems: Vec<Problem>, tools: Tools) -> Vec<u8> {
     let mut told = Vec::new();
     let mut bytes = 0;
     let mut rest: Vec<Problem> = Vec::new();
@@ -74,7 +74,7 @@ pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
                     (rest.count + problem.count, rest.severity.max(problem.severity));
             }
             None => {
-                let remedy = "`ringway status` on that node names them";
+                let remedy = advice!("{} on that node names them", Action::ShowProblems).text(tools);
                 let first = Problem::new(problem.kind, "", remedy).with_severity(problem.severity);
                 rest.push(Problem { count: problem.count, ..first });
             }
@@ -83,7 +83,8 @@ pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
     let counted =
         |rest: Problem| Problem { message: format!("{} more of the kind {}", rest.count, rest.kind), ..rest };
     let told = told.into_iter().chain(rest.into_iter().map(counted)).map(|problem| {
-        let Problem { kind, severity, shard, node, path, message, remedy, seconds, count } = problem;
+        let Problem { kind, severity, shard, node, path, message, remedy, seconds, count, advice: _ } =
+            problem;
         let told = Told { kind: kind.name().to_owned(), shard, node, path, message, remedy, seconds, count };
         (severity.name().to_owned(), told)
     });
@@ -102,7 +103,7 @@ fn decode(bytes: &[u8]) -> Result<Vec<Problem>, DecodeError> {
         |(Told { kind, shard, node, path, message, remedy, seconds, count }, severity): (_, String)| {
             let kind = ProblemKind::named(&kind);
             let severity = Severity::named(&severity);
-            Problem { kind, severity, shard, node, path, message, remedy, seconds, count }
+            Problem { kind, severity, shard, node, path, message, remedy, seconds, count, advice: None }
         };
     Ok(problems.into_iter().zip(severities).map(problem).collect())
 }
@@ -125,7 +126,7 @@ mod tests {
     #[test]
     fn problems_read_back_and_no_changed_byte_makes_a_panic() {
         assert_eq!(size_of::<rkyv::Archived<Told>>(), 80, "the size is part of the format");
-        let bytes = encode(problems(20));
+        let bytes = encode(problems(20), Tools::Calls);
         assert_eq!(decode(&bytes), Ok(problems(20)));
         for place in 0..bytes.len() {
             let mut changed = bytes.clone();
@@ -136,13 +137,13 @@ mod tests {
 
     #[test]
     fn no_problem_reads_back_also_as_the_last_release_sends_it() {
-        assert_eq!(decode(&encode(Vec::new())), Ok(Vec::new()));
+        assert_eq!(decode(&encode(Vec::new(), Tools::Calls)), Ok(Vec::new()));
         assert_eq!(decode(&encode_value(&Vec::<Told>::new())), Ok(Vec::new()));
     }
 
     #[test]
     fn a_long_answer_is_bounded_and_counts_every_problem() {
-        let bytes = encode(problems(5000));
+        let bytes = encode(problems(5000), Tools::Calls);
         assert!(bytes.len() < 2 * TEXT_BYTES_MAX, "{}", bytes.len());
         assert_eq!(decode(&bytes).expect("it is whole").iter().map(|told| told.count).sum::<u64>(), 5000);
     }

@@ -4,7 +4,7 @@ use super::hold::unfenced;
 use super::offers::choice;
 use super::sections::untold_sections;
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Advice, Problem, ProblemKind, advice};
 use crate::node::state::duty_keeper::DutyKeeper;
 use crate::raft::GroupRole;
 use crate::state::cluster::{
@@ -13,11 +13,8 @@ use crate::state::cluster::{
 };
 
 /// Returns the remedy for a lease that no node may hold, with one node as the example.
-fn plan(node: NodeId) -> String {
-    format!(
-        "let a node hold it, as with `ringway cluster plan --node {node} --duty standalone --priority 100 --drained \
-         false`"
-    )
+fn plan(node: NodeId) -> Advice {
+    advice!("let a node hold it, as with {}", Action::AllowLeases(node))
 }
 
 /// Returns the shards' leases that are on and may differ from the cluster's in holder or in use.
@@ -35,7 +32,7 @@ pub(super) fn vacancy(
     shard: ShardId,
     offers: &Offers,
     answers: &dyn Fn(NodeId) -> bool,
-) -> Option<(String, String)> {
+) -> Option<(String, Advice)> {
     let has_copy =
         |node| matches!(state.copy(node, shard), Some(ReplicaState::Copying | ReplicaState::Present));
     let state_of_holder = match state.holder(id) {
@@ -56,22 +53,19 @@ pub(super) fn vacancy(
         .collect();
     let to = fit.iter().copied().find(|node| answers(*node));
     let example = to.or(state.replicas(shard).map(|node| node.record.id).next()).unwrap_or(NodeId(1));
-    let of_shard = if state.is_separate(id) { " --shard N" } else { "" };
-    let hand_over = format!("run `ringway cluster hand-over {}{of_shard} --to {example}`", id.kind);
-    let plan = plan(example);
+    let lease = &id.kind.to_string();
+    let hand_over = Action::HandOver { lease, shard: state.is_separate(id).then_some(shard), to: example };
     let (more, remedy) = if fit.is_empty() {
-        ("; no node with a complete copy may hold it", &*plan)
+        ("; no node with a complete copy may hold it", plan(example))
     } else if to.is_none() {
-        ("; no node that may hold it answers", "start the nodes that hold the shard")
+        ("; no node that may hold it answers", "start the nodes that hold the shard".into())
     } else if state.lease(id).rule.mode == LeaseMode::Manual {
-        ("; the lease is manual", &*hand_over)
+        ("; the lease is manual", advice!("run {}", hand_over))
     } else {
-        (
-            "",
-            "the leader grants the lease to a node that has opened the shard; see the problems of its holders",
-        )
+        let remedy = "the leader grants the lease to a node that has opened the shard; see the problems of its holders";
+        ("", remedy.into())
     };
-    Some((state_of_holder + more, remedy.to_owned()))
+    Some((state_of_holder + more, remedy))
 }
 
 /// Returns the problem of a shard with sections whose writer should change, and does not.
@@ -80,13 +74,14 @@ fn waiting_hand_over(choice: &WriterChoice<'_>) -> Option<Problem> {
     let id = LeaseId::writer(shard);
     let (why, remedy) = match (state.holder(id), state.next_writer(shard)) {
         (_, Some(to)) if state.successor(id).is_none() => {
-            (format!("node {to} has no complete copy yet"), "see `ringway cluster shards`".to_owned())
+            (format!("node {to} has no complete copy yet"), advice!("see {}", Action::ShowShards))
         }
         (Some(holder), Some(to)) => (
             format!("node {holder} has to stop its engine and commit a last cut, before node {to} follows"),
             format!(
                 "see the engine and the problems of node {holder}; a hand-over to that node ends the wait"
-            ),
+            )
+            .into(),
         ),
         (Some(holder), None) if choice.has_to_go(holder) => {
             let why = choice.best().err()?;
@@ -95,7 +90,7 @@ fn waiting_hand_over(choice: &WriterChoice<'_>) -> Option<Problem> {
         (None, _) | (_, None) => return None,
     };
     let what = format!("the hand-over of the writer lease waits: {why}");
-    Some(Problem::new(ProblemKind::HandOverWaits, what, remedy).in_shard(shard))
+    Some(Problem::advising(ProblemKind::HandOverWaits, what, remedy).in_shard(shard))
 }
 
 /// Returns the leases that no node can use. The leader of the cluster group judges those of the shards, and each
@@ -109,11 +104,11 @@ pub(crate) fn vacancies(keeper: &DutyKeeper) -> Vec<Problem> {
     let vacant: Vec<_> = LeaseKind::ALL.iter().filter(is_vacant).map(ToString::to_string).collect();
     if !vacant.is_empty() {
         let what = format!("no node holds the {} lease", vacant.join(" and the "));
-        problems.push(Problem::new(ProblemKind::LeaseVacant, what, plan(keeper.group.node())));
+        problems.push(Problem::advising(ProblemKind::LeaseVacant, what, plan(keeper.group.node())));
     }
-    let mut add = |kind: LeaseKind, shard, why: &str, remedy: &str| {
+    let mut add = |kind: LeaseKind, shard, why: &str, remedy: Advice| {
         let what = format!("the shard has no {kind}: {why}");
-        problems.push(Problem::new(ProblemKind::LeaseVacant, what, remedy).in_shard(shard));
+        problems.push(Problem::advising(ProblemKind::LeaseVacant, what, remedy).in_shard(shard));
     };
     // A shard has one problem of a kind, and the last one counts. That should be the writer's.
     for id in unfenced(keeper).into_iter().rev() {
@@ -124,7 +119,7 @@ pub(crate) fn vacancies(keeper: &DutyKeeper) -> Vec<Problem> {
                 id.kind,
                 shard,
                 why,
-                "the shard must be open here and have a majority; see its other problems",
+                "the shard must be open here and have a majority; see its other problems".into(),
             );
         }
     }
@@ -143,7 +138,7 @@ pub(crate) fn vacancies(keeper: &DutyKeeper) -> Vec<Problem> {
             if let Some((why, remedy)) = vacancy(&state, id, shard, &offers, &answers)
                 && !is_unused()
             {
-                add(id.kind, shard, &why, &remedy);
+                add(id.kind, shard, &why, remedy);
             }
         }
         problems.extend(

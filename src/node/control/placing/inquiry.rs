@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use crate::base::ids::{Nanos, NodeId, ShardId};
-use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Problems};
+use crate::base::problems::{Action, Advice, Problem, ProblemKind, ProblemReporter, Problems, advice};
 use crate::shard::{CopyVerdict, Obstacle};
 use crate::uring::{Core, Priority};
 
@@ -81,7 +81,7 @@ impl Inquiry {
                 .at_path(path)
         });
         let growing = verdict.growing.named.iter().map(|(path, _)| {
-            let remedy = "the leader copies them; or run `ringway cluster accept-loss --shard N PATH`";
+            let remedy = advice!("the leader copies them; or run {}", Action::AcceptTailLoss);
             self.problem("the other holders lack bytes of this growing file", remedy).at_path(path)
         });
         let obstacle = verdict.obstacle.iter().map(|obstacle| {
@@ -98,9 +98,9 @@ impl Inquiry {
         self.problems.set(obstacle.chain(growing).chain(short).chain(rest));
     }
 
-    fn problem(&self, why: &str, remedy: &str) -> Problem {
+    fn problem(&self, why: &str, remedy: impl Into<Advice>) -> Problem {
         let (shard, node) = self.about;
-        Problem::new(ProblemKind::CopyKept, format!("the node keeps its copy: {why}"), remedy)
+        Problem::advising(ProblemKind::CopyKept, format!("the node keeps its copy: {why}"), remedy)
             .in_shard(shard)
             .of_node(node)
     }

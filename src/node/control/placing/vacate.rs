@@ -3,6 +3,7 @@
 use super::survey::{Findings, SIGN_TIMEOUT, Survey};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, NodeId};
+use crate::base::problems::{Action, Tools, advice};
 use crate::node::control::duties::change::change_duties;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::state::control::Control;
@@ -66,7 +67,8 @@ async fn ask_shards(
     }
     let is_alive = options.expect_answer || answers(control, leaving).await;
     let moving = || if is_alive { group.machine().borrow().copies_to_move(leaving) } else { 0 };
-    check(&group.machine().borrow(), leaving, moving() > 0 && !options.accept_loss)?;
+    let tools = control.parts.problems.tools();
+    check(&group.machine().borrow(), leaving, moving() > 0 && !options.accept_loss, tools)?;
     if is_alive && !options.accept_loss {
         check_sections(&group.machine().borrow(), leaving)?;
         Box::pin(check_writers(control, leaving)).await?;
@@ -176,21 +178,21 @@ async fn answers(control: &Control, member: NodeId) -> bool {
 
 /// Checks that the removal can succeed, before the node stops taking changes. `moves` says whether its shards move to
 /// other nodes first.
-fn check(state: &ClusterState, leaving: NodeId, moves: bool) -> Result<(), MemberError> {
+fn check(state: &ClusterState, leaving: NodeId, moves: bool, tools: Tools) -> Result<(), MemberError> {
     let rules = state.placements().rules().0;
     let others = takers(state, leaving);
     if moves && rules.is_held {
-        let why =
-            "the node has copies of shards, and moves are held; run `ringway cluster replicas --hold false`";
-        return Err(MemberError::Refused { why: why.to_owned() });
+        let why = advice!("the node has copies of shards, and moves are held; run {}", Action::ResumeMoves);
+        return Err(MemberError::Refused { why: why.text(tools) });
     }
     let copies = rules.copies as usize;
     if moves && others < copies {
-        let why = format!(
+        let why = advice!(
             "each shard has {copies} copies, and {others} nodes would be left for them; add a node first, or lower \
-             the number with `ringway cluster replicas`"
+             the number with {}",
+            Action::SetCopies(others.max(1) as u32)
         );
-        return Err(MemberError::Refused { why });
+        return Err(MemberError::Refused { why: why.text(tools) });
     }
     let mut tried = state.clone();
     let next = LogIndex(state.applied().0 + 1);

@@ -2,7 +2,7 @@
 
 use super::report::conditions;
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::node::state::control::Control;
 use crate::raft::GroupRole;
 use crate::state::cluster::{AssignmentObstacle, ClusterState, Role, Wait};
@@ -33,29 +33,32 @@ pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
 fn wait_problem(shard: ShardId, wait: &Wait, state: &ClusterState) -> Problem {
     let remedy = match wait {
         Wait::NoMajority(_) => {
-            let remedy = format!(
-                "start the shard's nodes; if a majority of them is lost for good, run `ringway cluster recover \
-                 --shard {shard}`"
+            let remedy = advice!(
+                "start the shard's nodes; if a majority of them is lost for good, run {}",
+                Action::RecoverShard(shard)
             );
-            return Problem::new(ProblemKind::NoMajority, wait.to_string(), remedy).in_shard(shard);
+            return Problem::advising(ProblemKind::NoMajority, wait.to_string(), remedy).in_shard(shard);
         }
-        Wait::Held => "let the moves go on with `ringway cluster replicas --hold false`",
-        Wait::NoNode => &format!(
-            "add a node, or lower the number of copies with `ringway cluster replicas {}`",
-            state.replicas(shard).filter(|node| node.record.role != Role::NonVoter).count().max(1)
-        ),
+        Wait::Held => advice!("let the moves go on with {}", Action::ResumeMoves),
+        Wait::NoNode => {
+            let voters = state.replicas(shard).filter(|node| node.record.role != Role::NonVoter).count();
+            let lower = Action::SetCopies(voters.max(1) as u32);
+            advice!("add a node, or lower the number of copies with {}", lower)
+        }
         Wait::Away(node) => {
-            &format!("start that node; if it is gone for good, run `ringway members remove --node {node}`")
+            advice!("start that node; if it is gone for good, run {}", Action::RemoveMember(*node))
         }
         Wait::Stalled(..) => {
-            "`ringway cluster` shows the problems of that node; the move goes on when they end"
+            advice!("{} shows the problems of that node; the move goes on when they end", Action::ShowCluster)
         }
-        Wait::Turn | Wait::Copying(_) | Wait::Spare(_) | Wait::Leaving(_) | Wait::Deleting(_) => {
-            "`ringway cluster shards` shows the moves, and `ringway cluster` the problems of their nodes"
-        }
+        Wait::Turn | Wait::Copying(_) | Wait::Spare(_) | Wait::Leaving(_) | Wait::Deleting(_) => advice!(
+            "{} shows the moves, and {} the problems of their nodes",
+            Action::ShowShards,
+            Action::ShowCluster
+        ),
     };
     let what = format!("the copies are not where the rules want them: {wait}");
-    Problem::new(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
+    Problem::advising(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
 }
 
 fn assignment_problem(
@@ -67,28 +70,36 @@ fn assignment_problem(
     let more = state.placements().rules().0.copies.saturating_add(1);
     let remedy = match obstacle {
         AssignmentObstacle::TooMany => {
-            &format!("raise the number of copies with `ringway cluster replicas {more}`")
+            advice!("raise the number of copies with {}", Action::SetCopies(more))
         }
-        AssignmentObstacle::Replaced | AssignmentObstacle::Silent => "start the node",
-        AssignmentObstacle::DiskFull => "free some space on the node",
-        AssignmentObstacle::Drained => "complete the node's removal, or run `ringway drain --undo` there",
-        AssignmentObstacle::Excluded => "change the node's plan",
+        AssignmentObstacle::Replaced | AssignmentObstacle::Silent => "start the node".into(),
+        AssignmentObstacle::DiskFull => "free some space on the node".into(),
+        AssignmentObstacle::Drained => {
+            advice!("complete the node's removal, or run {} there", Action::UndoDrain)
+        }
+        AssignmentObstacle::Excluded => "change the node's plan".into(),
         AssignmentObstacle::SharesZone => {
-            &format!("correct the zones, as with `ringway cluster plan --node {node} --zone ZONE`")
+            advice!("correct the zones, as with {}", Action::SetZone(node, "ZONE"))
         }
     };
-    let remedy = format!(
-        "{remedy}, or remove the pin: `ringway cluster unpin --shard N --node {node}`, or the node's `[register.N]`"
+    let remedy = advice!(
+        "{}, or remove the pin: {}, or the node's `[register.N]`",
+        remedy,
+        Action::Unpin(shard, node)
     );
-    Problem::new(ProblemKind::PinWaits, obstacle.to_string(), remedy).in_shard(shard).of_node(node)
+    Problem::advising(ProblemKind::PinWaits, obstacle.to_string(), remedy).in_shard(shard).of_node(node)
 }
 
 /// Returns the problem of a node whose removal has begun. It lasts until that is completed or cancelled.
 pub(crate) fn removal_problem(control: &Control) -> Option<Problem> {
     control.admission.placement()?.departing.contains_key(&control.parts.config.node).then(|| {
-        let message = "the removal of this node has begun; it takes no changes of the shards that it gives up";
-        let remedy = "`ringway cluster leave` completes the removal, and shows what it waits for; `ringway drain \
-                      --undo` cancels it";
-        Problem::new(ProblemKind::BeingRemoved, message, remedy)
+        let message =
+            "the removal of this node has begun; it takes no changes of the shards that it gives up";
+        let remedy = advice!(
+            "{} completes the removal, and shows what it waits for; {} cancels it",
+            Action::Leave,
+            Action::UndoDrain
+        );
+        Problem::advising(ProblemKind::BeingRemoved, message, remedy)
     })
 }
