@@ -30,8 +30,8 @@ pub mod access {
 pub mod backup {
     pub use crate::flows::backup::{
         BackupCheck, BackupError, BackupGap, BackupList, BackupNote, BackupOptions, BackupReport,
-        BackupSource, BackupSummary, Backups, GapKind, GrowingFile, HeldShard, NodeError, RestoreOptions,
-        RestoreReport, RestoreTarget, ShardLeft, SourceCluster, SourceFile, SourceVersion,
+        BackupSource, BackupSummary, Backups, ClusterLayout, GapKind, GrowingFile, HeldShard, NodeError,
+        RestoreOptions, RestoreReport, RestoreTarget, ShardLeft, SourceCluster, SourceFile, SourceVersion,
     };
 }
 

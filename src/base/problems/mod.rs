@@ -16,5 +16,6 @@ pub(crate) use action::{Action, Advice, Tools, advice};
 pub use kind::ProblemKind;
 pub use list::{ProblemChange, ProblemReporter, Problems, name_config_file};
 pub use problem::Problem;
+pub(crate) use remedy::shell_word;
 pub use remedy::{remedy_of_shards, remedy_pattern};
 pub use severity::Severity;

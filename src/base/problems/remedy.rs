@@ -57,7 +57,7 @@ fn with_values(remedy: &str, value: impl Fn(&str, &str) -> Option<String>) -> St
 }
 
 /// Returns a text as one word of a shell. The word has no backquote, and nothing that a line of output would escape.
-fn shell_word(text: &str) -> String {
+pub(crate) fn shell_word(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+@%:,=".contains(letter);
     let is_shown = |letter: char| letter.is_alphanumeric() || matches!(letter, ' '..='_' | 'a'..='~');
     if !text.is_empty() && text.chars().all(is_plain) {

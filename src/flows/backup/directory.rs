@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::document::{Backup, Document, Entry, VERSION, read_json, time_of};
 use super::error::BackupError;
 use super::report::{BackupCheck, BackupGap, BackupList, BackupNote, BackupSummary, GapKind};
+use super::settings::Settings;
 use crate::base::digest::FlatHasher;
 use crate::base::problems::{Action, Tools, advice};
 use crate::store::blocking::digests::{each_chunk_on_disk, leave_cache, open_regular};
@@ -91,6 +92,7 @@ impl Backups {
             files: document.entries().count(),
             bytes: document.bytes(),
             complete: document.is_complete(),
+            layout: document.settings.as_ref().and_then(Settings::layout),
             cluster: document.cluster,
             founding: document.founding,
         };

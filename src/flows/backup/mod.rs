@@ -44,8 +44,8 @@ pub use error::{BackupError, NodeError};
 #[cfg(feature = "sim")]
 pub use files::BackupFiles;
 pub use report::{
-    BackupCheck, BackupGap, BackupList, BackupNote, BackupReport, BackupSummary, GapKind, GrowingFile,
-    RestoreReport, ShardLeft,
+    BackupCheck, BackupGap, BackupList, BackupNote, BackupReport, BackupSummary, ClusterLayout, GapKind,
+    GrowingFile, RestoreReport, ShardLeft,
 };
 pub use restore::RestoreOptions;
 pub use source::{BackupSource, HeldShard, SourceCluster, SourceFile, SourceVersion};

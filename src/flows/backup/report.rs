@@ -48,7 +48,7 @@ pub struct RestoreReport {
     pub bytes: u64,
     /// Number of these files that the cluster or the directory had already.
     pub files_present: usize,
-    /// Leases and pins that the cluster has otherwise than the backup, each with the command that restores it.
+    /// Leases, pins and zones that the cluster has otherwise than the backup, each with the command that restores it.
     pub differences: Vec<String>,
     /// Shards that only other nodes can restore.
     pub left: Vec<ShardLeft>,
@@ -98,6 +98,22 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// Whether the backup lacks nothing that was asked for, and has no stale shard.
     pub complete: bool,
+    /// Layout of the cluster. `None` if the backup has not noted it.
+    pub layout: Option<ClusterLayout>,
+}
+
+/// Settings with which a cluster is founded that is like the one of a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ClusterLayout {
+    /// Number of the cluster's shards.
+    pub shards: u32,
+    /// Number of nodes that hold each shard. `None` if all do, or if `members` is empty.
+    pub copies: Option<u32>,
+    /// Addresses of the members, in the order of their numbers. Empty if an older version has made the backup.
+    pub members: Vec<String>,
+    /// Whether the cluster has shards for the buckets of S3.
+    pub has_buckets: bool,
 }
 
 /// Result of reading all stored files again.

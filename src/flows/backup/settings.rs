@@ -1,13 +1,14 @@
-//! Leases and pins of a cluster, as a backup records them. A restore changes none, and names those that differ.
+//! Settings of a cluster, as a backup records them. A listing tells those with which a new cluster is founded. A
+//! restore changes none, and names the leases, pins and zones that differ.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::report::plain;
+use super::report::{ClusterLayout, plain};
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::problems::{Action, Tools, advice};
-use crate::shard::types::duties::{ClusterReport, LeaseStatus};
+use crate::base::problems::{Action, Tools, advice, shell_word};
+use crate::shard::types::duties::{ClusterMember, ClusterReport, LeaseStatus};
 use crate::shard::types::placement::PlacementReport;
 
 /// Settings that an operator has made. The pins that nodes request come back with their configurations.
@@ -22,8 +23,20 @@ pub(super) struct Settings {
     /// Number of the cluster's shards. Older versions do not note it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) shard_count: Option<u32>,
-    #[serde(skip)]
-    members: BTreeSet<u64>,
+    /// Number of nodes that hold each shard. `None` if all do, or if `members` is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    copies: Option<u32>,
+    /// Members by their numbers. Older versions do not note them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    members: Vec<Member>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+struct Member {
+    node: u64,
+    address: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    zone: String,
 }
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -51,9 +64,14 @@ impl Settings {
             let pins = placed.pins.iter().filter(|pin| pin.by == "operator");
             pins.map(|pin| FixedHolder { shard: placed.shard, node: pin.node })
         });
-        let members = cluster.members.iter().map(|member| member.node).collect();
+        let member = |one: &ClusterMember| Member {
+            node: one.node,
+            address: one.address.clone(),
+            zone: one.zone.clone(),
+        };
         Self {
-            members,
+            copies: placement.copies,
+            members: cluster.members.iter().map(member).collect(),
             shard_count: placement.shards.last().map(|last| last.shard + 1),
             bucket_shards: cluster.bucket_shards.clone(),
             leases: rules.filter(|one| one.mode != "off").map(Lease::new).collect(),
@@ -100,7 +118,7 @@ impl Settings {
         }
         for pin in self.pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
             let FixedHolder { shard, node } = pin;
-            if !present.members.contains(node) {
+            if present.members.iter().all(|member| member.node != *node) {
                 lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"));
                 continue;
             }
@@ -114,7 +132,31 @@ impl Settings {
             );
             lines.push(line.text(tools));
         }
+        // A cluster that is founded anew numbers its members without gaps, so only the address tells the host.
+        for Member { address, zone, .. } in self.members.iter().filter(|saved| !saved.zone.is_empty()) {
+            let was = format!("the member at {address} was in zone {zone}");
+            lines.push(match present.members.iter().find(|now| now.address == *address) {
+                Some(now) if now.zone == *zone => continue,
+                Some(now) => {
+                    let word = shell_word(zone);
+                    advice!("{was}; to restore that, run {}", Action::SetZone(NodeId(now.node), &word))
+                        .text(tools)
+                }
+                None if present.members.iter().any(|now| now.zone == *zone) => continue,
+                None => format!("{was}, and now no member is"),
+            });
+        }
         lines.iter().map(|line| plain(line)).collect()
+    }
+
+    /// Returns the layout of the cluster, if its number of shards is known.
+    pub(super) fn layout(&self) -> Option<ClusterLayout> {
+        Some(ClusterLayout {
+            shards: self.shard_count?,
+            copies: self.copies,
+            members: self.members.iter().map(|member| member.address.clone()).collect(),
+            has_buckets: !self.bucket_shards.is_empty(),
+        })
     }
 
     /// Returns the rule of the same lease and shard.

@@ -2,6 +2,8 @@
 
 mod abandoned;
 mod access;
+#[cfg(feature = "all-tests")]
+mod all_lost;
 mod buckets;
 mod certificates;
 mod completions;

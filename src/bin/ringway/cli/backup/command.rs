@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use ringway::ShardId;
 use ringway::admin::backup::{
-    BackupError, BackupNote, BackupOptions, BackupReport, Backups, GapKind, GrowingFile, NodeError,
-    RestoreOptions, RestoreReport,
+    BackupError, BackupNote, BackupOptions, BackupReport, Backups, ClusterLayout, GapKind, GrowingFile,
+    NodeError, RestoreOptions, RestoreReport,
 };
 
 use super::source::Source;
@@ -16,7 +16,7 @@ use super::target::Target;
 use crate::cli::client::args::WriteArgs;
 use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
 use crate::cli::process::log;
-use crate::cli::process::output::{Output, bytes, count, print};
+use crate::cli::process::output::{Output, bytes, count, print, shell_word, shown};
 use crate::cli::process::progress_bar::bar;
 use crate::daemon::units::Unit;
 
@@ -30,7 +30,7 @@ pub(crate) enum BackupCommand {
     ///
     /// A shard without a leader and a file that no node has are named. The rest is backed up, and the exit code is 9.
     Create(CreateBackup),
-    /// List the backups in a directory.
+    /// List the backups in a directory, and show how to configure a new cluster like that of the newest one.
     List {
         /// Directory of the backups.
         dir: PathBuf,
@@ -186,8 +186,24 @@ fn list(dir: &Path, output: Output) -> Result<(), Failure> {
                 "{name:<18} {:>10} {size:>12} {:>7} {number:>7}  {founding:<8.8}  {state}",
                 one.files, one.shards
             )
-        })
+        })?;
+        let newest = listed.backups.iter().rev().find_map(|one| one.layout.as_ref());
+        newest.map_or(Ok(()), |layout| write_layout(out, layout))
     })
+}
+
+/// Writes the command that configures a cluster with this layout.
+fn write_layout(out: &mut dyn Write, layout: &ClusterLayout) -> io::Result<()> {
+    let s3 = if layout.has_buckets { " --s3" } else { "" };
+    let copies = layout.copies.map(|copies| format!(" --copies {copies}")).unwrap_or_default();
+    let member = |address: &String| format!(" --member {}", shown(&shell_word(Path::new(address))));
+    let members = String::from_iter(layout.members.iter().map(member));
+    writeln!(out, "To configure a new cluster like that of the newest backup:")?;
+    writeln!(out, "  ringway config init DIR{s3} --shards {}{copies}{members}", layout.shards)?;
+    if layout.members.is_empty() {
+        writeln!(out, "An older version has made that backup, so add --copies and each --member yourself.")?;
+    }
+    Ok(())
 }
 
 fn check(dir: &Path, output: Output) -> Result<(), Failure> {
