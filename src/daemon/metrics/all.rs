@@ -1,5 +1,7 @@
 //! Text of `/metrics`, from the tables of all topics.
 
+use prometheus::TextEncoder;
+
 use super::family::{Family, Sources};
 use super::{buckets, cuts, host, node, s3, shards, tails};
 
@@ -19,14 +21,14 @@ fn all() -> impl Iterator<Item = &'static Family> {
 
 /// Returns the text of all metrics.
 pub fn text(sources: &Sources<'_>) -> String {
-    let mut text = String::new();
-    all().for_each(|family| family.write(sources, &mut text));
-    text
+    let families = Vec::from_iter(all().filter_map(|family| family.collect(sources)));
+    TextEncoder::new().encode_to_string(&families).expect("each metric has a name and a sample")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::family::Kind;
+    use prometheus::proto::MetricType;
+
     use super::*;
 
     /// The names follow the conventions of Prometheus. `tests/system/cluster/metrics.rs` checks the output of a
@@ -38,8 +40,8 @@ mod tests {
             assert!(names.insert(name), "{name} twice");
             let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
             assert!(name.starts_with("ringway_") && name.bytes().all(is_plain), "{name}");
-            assert_eq!(*kind == Kind::Counter, name.ends_with("_total"), "{name}");
-            assert!(*kind != Kind::Histogram || name.ends_with("_seconds"), "{name}");
+            assert_eq!(*kind == MetricType::COUNTER, name.ends_with("_total"), "{name}");
+            assert!(*kind != MetricType::HISTOGRAM || name.ends_with("_seconds"), "{name}");
             assert!(
                 !["_millis", "_micros", "_count", "_sum"].iter().any(|end| name.ends_with(end)),
                 "{name}"

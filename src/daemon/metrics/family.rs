@@ -1,11 +1,12 @@
-//! Writes the status of a node in the text format 0.0.4 of Prometheus.
+//! Collects the samples of a metric from the status of a node.
 //!
-//! The status has whole numbers in its own units. They are written in the base unit without rounding. Labels have few
-//! values: cores, groups, shards, members, buckets, and words of closed lists. Keys and segments are never labels.
+//! The status has whole numbers in its own units, and a sample has the base unit. Labels have few values: cores,
+//! groups, shards, members, buckets, and words of closed lists. Keys and segments are never labels.
 
-use std::fmt::{self, Display, Write};
+use std::fmt::Display;
 use std::path::Path;
 
+use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 use serde::{Deserialize, Serialize};
 
 use crate::base::problems::Problem;
@@ -49,17 +50,10 @@ pub(crate) struct HostFacts {
 pub(super) struct Family {
     pub(super) name: &'static str,
     pub(super) help: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: MetricType,
     /// Number of the values' units in one base unit.
     scale: u64,
     read: Read,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Counter,
-    Gauge,
-    Histogram,
 }
 
 /// Source of a metric's values, with the labels of its samples.
@@ -105,22 +99,22 @@ pub(super) type Label<'a> = (&'static str, &'a dyn Display);
 /// Output for the samples of one metric.
 pub(super) struct Samples<'a> {
     family: &'a Family,
-    text: &'a mut String,
+    metrics: Vec<Metric>,
 }
 
 /// Returns a metric that only grows, from 0 at the node's start.
 pub(super) const fn counter(name: &'static str, help: &'static str, read: Read) -> Family {
-    Family { name, help, kind: Kind::Counter, scale: 1, read }
+    Family { name, help, kind: MetricType::COUNTER, scale: 1, read }
 }
 
 /// Returns a metric with a current value, which may fall.
 pub(super) const fn gauge(name: &'static str, help: &'static str, read: Read) -> Family {
-    Family { name, help, kind: Kind::Gauge, scale: 1, read }
+    Family { name, help, kind: MetricType::GAUGE, scale: 1, read }
 }
 
 /// Returns a histogram of durations. They are given in microseconds and written in seconds.
 pub(super) const fn histogram(name: &'static str, help: &'static str, read: Read) -> Family {
-    Family { name, help, kind: Kind::Histogram, scale: 1_000_000, read }
+    Family { name, help, kind: MetricType::HISTOGRAM, scale: 1_000_000, read }
 }
 
 impl Family {
@@ -130,17 +124,10 @@ impl Family {
         self
     }
 
-    pub(super) fn write(&self, sources: &Sources<'_>, text: &mut String) {
+    /// Returns the metric with its present samples, or `None` if it has none.
+    pub(super) fn collect(&self, sources: &Sources<'_>) -> Option<MetricFamily> {
         let Sources { status, level, health, access, host, tails, problems, cuts } = *sources;
-        let kind = match self.kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
-        };
-        let name = self.name;
-        let help = self.help;
-        put(text, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
-        let mut out = Samples { family: self, text };
+        let mut out = Samples { family: self, metrics: Vec::new() };
         match &self.read {
             Read::Node(read) => out.put(&[], read(status)),
             Read::Core(read) => {
@@ -195,57 +182,73 @@ impl Family {
             Read::S3(write) => host.s3.iter().for_each(|s3| write(s3, &mut out)),
             Read::Tails(write) => write(tails, &mut out),
         }
+        out.finish()
     }
 }
 
 impl Samples<'_> {
-    /// Writes one sample.
+    /// Adds one sample.
     pub(super) fn put(&mut self, labels: &[Label<'_>], value: u64) {
-        self.line("", labels, value, self.family.scale);
+        let mut metric = labelled(labels);
+        if self.family.kind == MetricType::COUNTER {
+            let mut counter = Counter::default();
+            counter.set_value(self.in_base_unit(value));
+            metric.set_counter(counter);
+        } else {
+            let mut gauge = Gauge::default();
+            gauge.set_value(self.in_base_unit(value));
+            metric.set_gauge(gauge);
+        }
+        self.metrics.push(metric);
     }
 
-    /// Writes the samples of one histogram. Each bucket includes the counts of those before it.
+    /// Adds one histogram. Each bucket includes the counts of those before it.
     pub(super) fn lengths(&mut self, labels: &[Label<'_>], lengths: &HistogramStatus) {
-        let scale = self.family.scale;
+        let mut buckets = Vec::new();
         let mut count = 0;
-        let bounds = lengths.bounds_micros.iter().map(|bound| decimal(*bound, scale));
-        for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&lengths.counts) {
+        for (bound, more) in lengths.bounds_micros.iter().zip(&lengths.counts) {
             count += more;
-            self.line("_bucket", &[labels, &[("le", &bound)]].concat(), count, 1);
+            let mut bucket = Bucket::default();
+            bucket.set_upper_bound(self.in_base_unit(*bound));
+            bucket.set_cumulative_count(count);
+            buckets.push(bucket);
         }
-        self.line("_sum", labels, lengths.sum_micros, scale);
-        self.line("_count", labels, count, 1);
+        let mut histogram = Histogram::default();
+        histogram.set_bucket(buckets);
+        histogram.set_sample_count(lengths.counts.iter().sum());
+        histogram.set_sample_sum(self.in_base_unit(lengths.sum_micros));
+        let mut metric = labelled(labels);
+        metric.set_histogram(histogram);
+        self.metrics.push(metric);
     }
 
-    fn line(&mut self, suffix: &str, labels: &[Label<'_>], value: u64, scale: u64) {
-        put(self.text, format_args!("{}{suffix}", self.family.name));
-        for (place, (name, value)) in labels.iter().enumerate() {
-            let before = if place == 0 { '{' } else { ',' };
-            put(self.text, format_args!("{before}{name}=\"{}\"", escape(&value.to_string())));
+    fn in_base_unit(&self, value: u64) -> f64 {
+        value as f64 / self.family.scale as f64
+    }
+
+    fn finish(self) -> Option<MetricFamily> {
+        if self.metrics.is_empty() {
+            return None;
         }
-        let after = if labels.is_empty() { "" } else { "}" };
-        put(self.text, format_args!("{after} {}\n", decimal(value, scale)));
+        let mut family = MetricFamily::default();
+        family.set_name(self.family.name.to_owned());
+        family.set_help(self.family.help.to_owned());
+        family.set_field_type(self.family.kind);
+        family.set_metric(self.metrics);
+        Some(family)
     }
 }
 
-fn put(text: &mut String, what: fmt::Arguments<'_>) {
-    text.write_fmt(what).expect("memory takes all text");
-}
-
-/// Escapes the value of a label.
-fn escape(value: &str) -> String {
-    value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
-}
-
-/// Returns `value / scale` as a decimal number. `scale` is a power of ten.
-fn decimal(value: u64, scale: u64) -> String {
-    let whole = value / scale;
-    let rest = value % scale;
-    if rest == 0 {
-        return whole.to_string();
-    }
-    let digits = usize::try_from(scale.ilog10()).unwrap_or_default();
-    format!("{whole}.{rest:0digits$}").trim_end_matches('0').to_owned()
+fn labelled(labels: &[Label<'_>]) -> Metric {
+    let pairs = labels.iter().map(|(name, value)| {
+        let mut pair = LabelPair::default();
+        pair.set_name((*name).to_owned());
+        pair.set_value(value.to_string());
+        pair
+    });
+    let mut metric = Metric::default();
+    metric.set_label(pairs.collect());
+    metric
 }
 
 /// Space on a disk.
@@ -266,48 +269,60 @@ impl Disk {
 
 #[cfg(test)]
 mod tests {
+    use prometheus::TextEncoder;
+
     use super::*;
 
+    const UNREAD: Read = Read::Node(|_| 0);
+
+    fn lines(family: &Family, add: impl FnOnce(&mut Samples<'_>)) -> Vec<String> {
+        let mut samples = Samples { family, metrics: Vec::new() };
+        add(&mut samples);
+        let text = TextEncoder::new().encode_to_string(samples.finish().as_slice()).expect("encoded");
+        text.lines().map(str::to_owned).collect()
+    }
+
     #[test]
-    fn parts_of_the_base_unit_are_written_without_rounding() {
-        let cases = [
-            (0, 1000, "0"),
-            (1, 1, "1"),
-            (1500, 1000, "1.5"),
-            (500, 1_000_000, "0.0005"),
-            (2_000_001, 1_000_000, "2.000001"),
-            (u64::MAX, 1, "18446744073709551615"),
+    fn a_counter_has_its_name_and_its_help_as_declared_and_its_value_in_the_base_unit() {
+        let family = counter("ringway_x_seconds_total", "Some time.", UNREAD).in_parts(1000);
+        let expected = [
+            "# HELP ringway_x_seconds_total Some time.",
+            "# TYPE ringway_x_seconds_total counter",
+            "ringway_x_seconds_total 1799000000.001",
         ];
-        for (value, scale, expected) in cases {
-            assert_eq!(decimal(value, scale), expected);
-        }
+        assert_eq!(lines(&family, |out| out.put(&[], 1_799_000_000_001)), expected);
+    }
+
+    #[test]
+    fn a_metric_without_samples_is_left_out() {
+        assert_eq!(lines(&gauge("ringway_x", "x", UNREAD), |_| {}), [""; 0]);
     }
 
     #[test]
     fn a_labels_value_cannot_end_its_label_or_its_line() {
-        let family = gauge("ringway_x", "x", Read::Node(|_| 0));
-        let mut text = String::new();
-        Samples { family: &family, text: &mut text }.put(&[("a", &"\\\"}\n1"), ("b", &2)], 7);
-        assert_eq!(text, "ringway_x{a=\"\\\\\\\"}\\n1\",b=\"2\"} 7\n");
+        let found =
+            lines(&gauge("ringway_x", "x", UNREAD), |out| out.put(&[("a", &"\\\"}\n1"), ("b", &2)], 7));
+        assert_eq!(found[2..], [r#"ringway_x{a="\\\"}\n1",b="2"} 7"#]);
     }
 
+    /// Prometheus 2 takes `le="1"` and `le="1.0"` for different series.
     #[test]
-    fn histogram_buckets_are_cumulative() {
-        let family = histogram("ringway_x_seconds", "x", Read::Node(|_| 0));
-        let mut text = String::new();
+    fn histogram_buckets_are_cumulative_and_whole_bounds_have_no_fraction() {
         let lengths = HistogramStatus {
-            bounds_micros: vec![500, 2_500_000],
+            bounds_micros: vec![500, 1_000_000],
             counts: vec![3, 0, 4],
             sum_micros: 9_000_500,
         };
-        Samples { family: &family, text: &mut text }.lengths(&[("shard", &0)], &lengths);
+        let found = lines(&histogram("ringway_x_seconds", "x", UNREAD), |out| {
+            out.lengths(&[("shard", &0)], &lengths)
+        });
         let expected = [
             "ringway_x_seconds_bucket{shard=\"0\",le=\"0.0005\"} 3",
-            "ringway_x_seconds_bucket{shard=\"0\",le=\"2.5\"} 3",
+            "ringway_x_seconds_bucket{shard=\"0\",le=\"1\"} 3",
             "ringway_x_seconds_bucket{shard=\"0\",le=\"+Inf\"} 7",
             "ringway_x_seconds_sum{shard=\"0\"} 9.0005",
-            "ringway_x_seconds_count{shard=\"0\"} 7\n",
+            "ringway_x_seconds_count{shard=\"0\"} 7",
         ];
-        assert_eq!(text, expected.join("\n"));
+        assert_eq!(found[2..], expected);
     }
 }

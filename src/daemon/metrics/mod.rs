@@ -1,4 +1,4 @@
-//! Metrics of `/metrics`. Each topic has a table with one row per name, and `family` writes a row.
+//! Metrics of `/metrics`. Each topic has a table with one row per name, and `family` collects a row's samples.
 //!
 //! The meaning of a name never changes. A different count gets a new name.
 

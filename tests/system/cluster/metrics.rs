@@ -9,6 +9,8 @@ use crate::processes::{Cluster, Place, admin, status_of};
 use support::http::request;
 use support::wait::until_some;
 
+const REFERENCE: &str = include_str!("../../../docs/reference/metrics.md");
+
 /// Line with a value.
 #[derive(Debug)]
 struct Sample {
@@ -87,8 +89,7 @@ impl Answer {
                 let bound = if bound == "+Inf" { f64::INFINITY } else { bound.parse().expect("a number") };
                 series.entry(of).or_default().push((bound, bucket.value));
             }
-            let is_off = name.starts_with("ringway_s3_") && self.all("ringway_s3_uploads").next().is_none();
-            assert_eq!(series.is_empty(), is_off, "{name} has buckets, unless the node serves no S3");
+            assert!(!series.is_empty(), "{name} has buckets");
             for (of, buckets) in series {
                 assert!(buckets.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{name} {of:?}: {buckets:?}");
                 let count = self.all(&format!("{name}_count")).find(|count| count.labels == of);
@@ -113,11 +114,13 @@ impl Answer {
         found.iter().sum()
     }
 
-    /// Whether a query can use this name.
+    /// Whether a query can use this name. A node leaves out a metric that has no sample now. The reference lists these
+    /// too, and a unit test compares it with the program.
     fn has(&self, name: &str) -> bool {
         let of_histogram = ["_bucket", "_sum", "_count"].into_iter().filter_map(|end| name.strip_suffix(end));
         let is_histogram = |name: &str| self.families.get(name).is_some_and(|kind| kind == "histogram");
-        let is_whole = self.families.get(name).is_some_and(|kind| kind != "histogram");
+        let is_listed = |kind: &&str| REFERENCE.contains(&format!("| `{name}` | {kind} |"));
+        let is_whole = ["counter", "gauge"].iter().any(is_listed);
         is_whole || of_histogram.into_iter().any(is_histogram)
     }
 }
