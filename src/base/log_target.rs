@@ -1,6 +1,7 @@
 //! Targets of log events. Filters name them, so they are released and do not follow the folders.
 //!
-//! All other events have the paths of their modules as targets. These are in `uring`, `raft`, `shard` and `node`.
+//! All other events have the paths of their modules as targets. These are in `uring`, `raft`, `shard`, `node`,
+//! `daemon` and `cli`.
 
 /// `serve` and `pull`.
 pub(crate) const COPY: &str = "ringway::copy";
@@ -30,9 +31,3 @@ pub(crate) const TRANSPORT: &str = "ringway::transport";
 pub(crate) const TRASH: &str = "ringway::trash";
 /// Contents of puts.
 pub(crate) const TYPES: &str = "ringway::types";
-
-/// All targets above. None of them has further targets below it.
-pub const FIXED_LOG_TARGETS: [&str; 14] = [
-    COPY, CUTS, ENGINE, GROWING, HOST, JOURNAL, OFFLINE, REPLICA, ROOT, SEGMENT, TRANSFER, TRANSPORT, TRASH,
-    TYPES,
-];

@@ -69,4 +69,4 @@ pub(crate) use wire::names::record_of;
 pub use wire::names::{check_bucket, key_of, place_of};
 
 /// Released target of the log events of this folder.
-pub const LOG_TARGET: &str = "ringway::daemon::s3";
+pub(crate) const LOG_TARGET: &str = "ringway::daemon::s3";

@@ -103,18 +103,9 @@ fn a_key_without_effect_is_a_warning_and_one_with_effect_is_none() {
 }
 
 #[test]
-fn every_module_can_have_a_level_and_other_words_are_named() {
+fn a_list_of_levels_is_accepted_and_an_unknown_level_of_a_module_is_refused() {
     let check = checker();
-    let targets = ringway::internal::FIXED_LOG_TARGETS.map(str::to_owned);
-    let modules = ["cli", "daemon", "node", "raft", "shard", "uring"].map(|name| format!("ringway::{name}"));
-    let all = targets.iter().chain(&modules).map(|target| format!("{target}=debug"));
-    assert_eq!(
-        errors(&check(&format!("log = 'INFO, openraft=warn, {}'", all.collect::<Vec<_>>().join(",")))),
-        ""
-    );
-    for word in ["warning", "raft=debug", "ringway::rafts=debug"] {
-        warned(&check(&format!("log = 'error,{word}'")), &format!("{word:?} has no effect"));
-    }
+    assert_eq!(errors(&check("log = 'INFO, openraft=warn, ringway::raft=debug'")), "");
     refused(&check("log = 'ringway=loud'"), 3, "no list of modules and levels");
 }
 

@@ -6,6 +6,7 @@
 //! draft that gets its name then.
 
 use crate::base::limits::DRAFTS_OF_FILE_MAX;
+use crate::base::log_target;
 use crate::store::segment::directory::look::Folders;
 use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::disk::look::look_at;
@@ -66,7 +67,7 @@ impl Registration {
             if error.is_disk_full() || error.errno.is_shortage() {
                 return Err(error);
             }
-            tracing::warn!(%error, "a file cannot be linked");
+            tracing::warn!(target: log_target::SEGMENT, %error, "a file cannot be linked");
             Ok(None)
         })
     }

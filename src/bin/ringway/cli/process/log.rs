@@ -19,11 +19,13 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, reload};
 
-use super::log_levels::Levels;
 use super::log_queue::LogQueue;
 use super::output::InOrder;
 use crate::daemon::recent;
 use crate::s3;
+
+/// Levels that hold unless a setting replaces them. A misspelt level counts as a target, and must not hide warnings.
+const DEFAULT_LEVELS: &str = "warn,openraft=off";
 
 type Setter = Box<dyn Fn(Option<Targets>) + Send + Sync>;
 
@@ -84,11 +86,15 @@ pub(crate) fn set(levels: Option<&str>) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses the levels of a setting. Warnings about levels bypass the filter, which might hide them.
+/// Parses the levels of a setting: `LEVEL`, `TARGET` or `TARGET=LEVEL`, with commas between them. Returns `None` for an
+/// empty list.
 pub(crate) fn targets_of(setting: &str, text: &str) -> Result<Option<Targets>, String> {
-    let Levels { targets, warnings } = Levels::parse(text).map_err(|why| format!("{setting}: {why}"))?;
-    warnings.iter().for_each(|warning| say(&format!("ringway: {setting}: {warning}")));
-    Ok(targets)
+    let given = Vec::from_iter(text.split(',').map(str::trim).filter(|part| !part.is_empty())).join(",");
+    let wrong = |error| {
+        let example = "such as `info` or `warn,ringway::raft=debug`";
+        format!("{setting}: {text:?} is no list of modules and levels, {example}: {error}")
+    };
+    (!given.is_empty()).then(|| format!("{DEFAULT_LEVELS},{given}").parse().map_err(wrong)).transpose()
 }
 
 /// Sends the events of the library to standard error. The default level is `warn`, and the flags change it.
@@ -141,15 +147,19 @@ mod tests {
     }
 
     #[test]
-    fn a_former_name_of_a_module_selects_its_events() {
-        let serve = |text| logs(text, "ringway::copy::serve");
-        assert!(
-            serve("ringway::engine=info") && serve("ringway::engine=off,ringway::engine::pull::serve=info")
-        );
-        assert!(
-            !serve("ringway::engine::pull=off,ringway::engine=info") && !serve("ringway::engine::node=info")
-        );
-        assert!(!serve("ringway::engine=info,ringway::copy=off"));
+    fn a_target_selects_the_modules_below_it_and_no_others() {
+        let levels = " error, ringway::raft=debug,ringway::daemon=info,";
+        assert!(logs(levels, "ringway::raft::serve") && logs(levels, "ringway::daemon::s3"));
+        assert!(!logs(levels, "ringway::segment"));
+    }
+
+    #[test]
+    fn warnings_stay_on_unless_a_level_switches_them_off() {
+        let warns = |text| {
+            let targets = targets_of("log", text).expect("a list").expect("it is not empty");
+            targets.would_enable("ringway::segment", &Level::WARN)
+        };
+        assert_eq!(["warning", "ringway::raft=debug", "error", "off"].map(warns), [true, true, false, false]);
     }
 
     #[test]

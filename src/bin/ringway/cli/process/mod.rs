@@ -4,7 +4,6 @@ pub(super) mod confirm;
 pub(super) mod exit;
 pub(super) mod limit;
 pub(super) mod log;
-mod log_levels;
 mod log_queue;
 pub(super) mod moment;
 pub(super) mod open_files;
