@@ -17,7 +17,7 @@ pub fn admin_token(secret_text: &str) -> Result<String, OpenError> {
     let secret = Secret::parse(secret_text.as_bytes())
         .map_err(|error| OpenError::Secret { why: error.to_string() })?;
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.text().as_bytes());
-    Ok(hmac::sign(&key, MESSAGE).as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(hmac::sign(&key, MESSAGE)))
 }
 
 /// Returns whether two tokens are the same. The time that the call takes does not tell where they differ.
@@ -61,8 +61,7 @@ pub fn limited_token(admin_token: &str, right: TokenRight, ends_at: Option<u64>)
     };
     let claims = format!("{LIMITED}.{right}.{}", ends_at.unwrap_or_default());
     let key = hmac::Key::new(hmac::HMAC_SHA256, admin_token.as_bytes());
-    let tag = hmac::sign(&key, claims.as_bytes());
-    let tag: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let tag = hex::encode(hmac::sign(&key, claims.as_bytes()));
     format!("{claims}.{tag}")
 }
 

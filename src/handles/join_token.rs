@@ -16,7 +16,7 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::Zeroize;
 
-use crate::base::ids::{ClusterId, NodeId};
+use crate::base::ids::{ClusterId, NodeId, hex_decode};
 use crate::handles::admin::EngineAdmin;
 use crate::net::auth::Secret;
 use crate::shard::types::error::OpenError;
@@ -101,21 +101,6 @@ fn sign(key: &[u8], parts: &[&[u8]]) -> [u8; KEY_BYTES] {
     tag.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    let mut bytes = [0; N];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(bytes)
-}
-
 impl JoinToken {
     /// Makes a token that is valid until `expires`, in seconds since 1970.
     ///
@@ -138,7 +123,7 @@ impl JoinToken {
     /// The text is not a token.
     pub fn parse(text: &str) -> Result<Self, JoinRefused> {
         let mut bytes: [u8; TOKEN_BYTES] =
-            text.trim().strip_prefix(PREFIX).and_then(unhex).ok_or(JoinRefused::Malformed)?;
+            text.trim().strip_prefix(PREFIX).and_then(hex_decode).ok_or(JoinRefused::Malformed)?;
         let (expires, rest) = bytes.split_first_chunk().expect("it is long enough");
         let (number, key) = rest.split_first_chunk().expect("it is long enough");
         let key = key.try_into().expect("it is as long");
@@ -150,7 +135,12 @@ impl JoinToken {
     /// Returns the text of the token. Whoever has it can join the cluster until it expires.
     #[must_use]
     pub fn to_text(&self) -> String {
-        format!("{PREFIX}{}{}{}", hex(&self.expires.to_le_bytes()), hex(&self.number), hex(&self.key))
+        format!(
+            "{PREFIX}{}{}{}",
+            hex::encode(self.expires.to_le_bytes()),
+            hex::encode(self.number),
+            hex::encode(self.key)
+        )
     }
 
     /// Begins to join.
@@ -166,7 +156,7 @@ impl JoinRequest {
     pub fn to_text(&self) -> String {
         let Self { challenge, token } = self;
         let proof = sign(&token.key, &[PROVE, challenge]);
-        hex(&[&token.expires.to_le_bytes()[..], &token.number, challenge, &proof].concat())
+        hex::encode([&token.expires.to_le_bytes()[..], &token.number, challenge, &proof].concat())
     }
 
     /// Checks a request as a member of the cluster. `now` is in seconds since 1970.
@@ -174,7 +164,7 @@ impl JoinRequest {
     /// # Errors
     /// `JoinRefused`.
     fn accept(text: &str, secret: &str, now: u64) -> Result<Self, JoinRefused> {
-        let bytes: [u8; REQUEST_BYTES] = unhex(text).ok_or(JoinRefused::Malformed)?;
+        let bytes: [u8; REQUEST_BYTES] = hex_decode(text).ok_or(JoinRefused::Malformed)?;
         let secret = Secret::parse(secret.as_bytes()).map_err(|_| JoinRefused::Foreign)?;
         let (expires, rest) = bytes.split_first_chunk().expect("it is long enough");
         let (number, rest) = rest.split_first_chunk().expect("it is long enough");
@@ -201,7 +191,7 @@ impl JoinRequest {
             &mut bytes,
         );
         sealed.expect("an answer is far shorter than the cipher allows");
-        hex(&[&nonce[..], &bytes].concat())
+        hex::encode([&nonce[..], &bytes].concat())
     }
 
     /// Decrypts the answer of a member.
@@ -224,11 +214,7 @@ impl JoinRequest {
     }
 
     fn open(&self, answer: &str) -> Result<Vec<u8>, JoinRefused> {
-        let pairs = answer.as_bytes().chunks(2).map(|pair| {
-            let pair = std::str::from_utf8(pair).ok().filter(|pair| pair.len() == 2)?;
-            u8::from_str_radix(pair, 16).ok()
-        });
-        let bytes: Vec<u8> = pairs.collect::<Option<_>>().ok_or(JoinRefused::Unreadable)?;
+        let bytes = hex::decode(answer).map_err(|_| JoinRefused::Unreadable)?;
         let (nonce, sealed) = bytes.split_first_chunk::<NONCE_LEN>().ok_or(JoinRefused::Unreadable)?;
         let mut sealed = sealed.to_vec();
         let opened = self.cipher().open_in_place(
@@ -378,7 +364,7 @@ mod tests {
         let answer = accepted.seal(b"the secret");
         assert_eq!(request.open(&answer).expect("for this request"), b"the secret");
         assert_eq!(token.request().open(&answer), Err(JoinRefused::Unreadable), "for no other one");
-        assert!(!answer.contains(&hex(b"secret")));
+        assert!(!answer.contains(&hex::encode(b"secret")));
     }
 
     #[test]
@@ -414,6 +400,6 @@ mod tests {
         for bad in ["", "rwj1-", "rwj1-00", &token.to_text()[1..], &format!("{}0", token.to_text())] {
             assert_eq!(JoinToken::parse(bad).expect_err("no token"), JoinRefused::Malformed);
         }
-        assert!(!format!("{token:?} {request:?}").contains(&hex(&token.key)));
+        assert!(!format!("{token:?} {request:?}").contains(&hex::encode(token.key)));
     }
 }

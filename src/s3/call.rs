@@ -27,7 +27,7 @@ use super::wire::head::Head;
 use super::wire::headers;
 use super::wire::names::{check_bucket, place_of};
 use super::wire::operation::Operation;
-use super::wire::signature::{Chain, Claim, UNSIGNED, hex};
+use super::wire::signature::{Chain, Claim, UNSIGNED};
 use crate::base::ids::{Nanos, ShardId};
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
@@ -162,7 +162,7 @@ impl Call {
             Some(told) => (told.to_owned(), claim.check(&head, &key.secret, told)?),
             None => {
                 let bytes = service.untold(body).await?;
-                let found = hex(digest(&SHA256, &bytes).as_ref());
+                let found = hex::encode(digest(&SHA256, &bytes));
                 let is_empty = bytes.is_empty();
                 body = body_of(bytes);
                 let chain = claim.check(&head, &key.secret, &found);
@@ -238,7 +238,7 @@ impl Call {
 
 /// Returns a name for some texts together.
 pub(super) fn digest_of(texts: &[&str]) -> String {
-    hex(&digest(&SHA256, texts.join("\0").as_bytes()).as_ref()[..16])
+    hex::encode(&digest(&SHA256, texts.join("\0").as_bytes()).as_ref()[..16])
 }
 
 /// Returns the operation of a signed request, unless its success would be a false promise.

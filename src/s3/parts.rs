@@ -21,7 +21,6 @@ use super::wire::error::{Code, Result};
 use super::wire::head::{Head, number};
 use super::wire::metadata::Metadata;
 use super::wire::operation::Operation;
-use super::wire::signature::{hex, unhex};
 use super::wire::xml::{Element, Xml};
 use crate::base::ids::SegmentId;
 use crate::handles::shard::Shard;
@@ -109,8 +108,8 @@ pub(super) async fn receive(
 
 /// Returns the tag of an upload's object, from the tags of its parts.
 pub(super) fn etag_of(upload: &str, parts: &[&str]) -> String {
-    match parts.iter().map(|part| unhex(part)).collect::<Option<Vec<_>>>() {
-        Some(md5s) => format!("{}-{}", hex(&Md5::digest(md5s.concat())), parts.len()),
+    match parts.iter().map(|part| hex::decode(part).ok()).collect::<Option<Vec<_>>>() {
+        Some(md5s) => format!("{}-{}", hex::encode(Md5::digest(md5s.concat())), parts.len()),
         None => format!("put{}", digest_of(&[&[upload], parts].concat())),
     }
 }

@@ -18,7 +18,7 @@ use super::wire::checksum::{Algorithm, Checksum, HEADER, Summing};
 use super::wire::chunks::Chunks;
 use super::wire::error::{Code, Result};
 use super::wire::head::number;
-use super::wire::signature::{UNSIGNED, unhex};
+use super::wire::signature::UNSIGNED;
 use crate::handles::put_stream::PutStream;
 use crate::handles::shard::Shard;
 use crate::shard::types::content::Content;
@@ -116,7 +116,7 @@ impl Payload {
                 };
                 payload.sha256 = Some((
                     Context::new(&SHA256),
-                    unhex(other).filter(|sum| sum.len() == 32).ok_or_else(wrong)?,
+                    hex::decode(other).ok().filter(|sum| sum.len() == 32).ok_or_else(wrong)?,
                 ));
             }
         }

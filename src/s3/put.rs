@@ -13,7 +13,6 @@ use super::wire::conditions::Conditions;
 use super::wire::error::Result;
 use super::wire::metadata::Metadata;
 use super::wire::names::path_of;
-use super::wire::signature::hex;
 use crate::handles::shard::Shard;
 use crate::shard::types::batch::Batch;
 
@@ -39,7 +38,7 @@ pub(super) async fn store(change: &Change<'_>, kept: &Kept, metadata: &Metadata)
 /// Returns the tag of a content. Without MD5 it is a name of the call, in a form that no client takes for one.
 pub(super) fn etag_of(call: &Call, received: &Received) -> String {
     match received.md5.filter(|_| call.rules.settings.computes_md5) {
-        Some(md5) => hex(&md5),
+        Some(md5) => hex::encode(md5),
         None => format!("put{}", digest_of(&[&call.name, &call.head.uri.to_string(), &content_of(received)])),
     }
 }

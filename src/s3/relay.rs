@@ -27,7 +27,7 @@ use super::rules::{Key, Tls};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::metadata::Metadata;
-use super::wire::signature::{hex, is_mac};
+use super::wire::signature::is_mac;
 use super::{payload, sender};
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::handles::engine::Engine;
@@ -275,7 +275,7 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
     (*request.method_mut(), *request.headers_mut()) =
         (head.method.clone(), call.original.as_ref().unwrap_or(&head.headers).clone());
     let text = serde_json::to_string(&(task, &call.name)).expect("a task serialises");
-    let mac = hex(hmac::sign(&mac_key(&call.key), signed(head, &text).as_bytes()).as_ref());
+    let mac = hex::encode(hmac::sign(&mac_key(&call.key), signed(head, &text).as_bytes()));
     request.headers_mut().insert(TASK, HeaderValue::try_from(format!("{text} {mac}")).expect("it is ASCII"));
     request.headers_mut().insert(REQUEST, HeaderValue::try_from(&call.request).map_err(|_| garbled())?);
     peers.links.address(request.headers_mut(), node);

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::key_flaws;
 use super::wire::names::check_bucket;
-use super::wire::signature::hex;
 
 /// Variables with an access key that may do everything, and with its secret.
 const KEY_VARIABLES: [&str; 2] = ["RINGWAY_S3_ACCESS_KEY", "RINGWAY_S3_SECRET_KEY"];
@@ -124,7 +123,7 @@ impl Keys {
         let sorted =
             serde_json::to_vec(&BTreeSet::from_iter(self.key.iter().map(facts))).expect("texts serialise");
         let key = hmac::Key::new(hmac::HMAC_SHA256, format!("ringway-keys{cluster_secret}").as_bytes());
-        hex(hmac::sign(&key, &sorted).as_ref())
+        hex::encode(hmac::sign(&key, &sorted))
     }
 
     pub fn named(&self, id: &str) -> Option<&Key> {
@@ -138,7 +137,7 @@ impl Key {
         let bytes: [u8; 29] = ring::rand::generate(&ring::rand::SystemRandom::new())
             .map_err(|_| io::Error::other("the system gives no random bytes"))?
             .expose();
-        let digits = hex(&bytes);
+        let digits = hex::encode(&bytes);
         Ok(Self {
             id: format!("RW{}", digits[..18].to_uppercase()),
             secret: digits[18..].to_owned(),

@@ -6,7 +6,6 @@ use super::call::digest_of;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
-use super::wire::signature::{hex, unhex};
 use crate::base::ids::NodeId;
 use crate::base::limits::LABEL_BYTES_MAX;
 
@@ -27,7 +26,7 @@ pub(super) fn new_id(node: NodeId, bucket: u64, conditions: &Conditions) -> Resu
         let Some(tags) = tags else { continue };
         Code::InvalidArgument
             .unless(tags.len() <= TAGS_BYTES_MAX, "a condition of an upload has at most 200 bytes")?;
-        id.extend(["-", mark, &hex(tags.as_bytes())]);
+        id.extend(["-", mark, &hex::encode(tags.as_bytes())]);
     }
     Ok(format!("{id}-{bucket}"))
 }
@@ -36,7 +35,7 @@ pub(super) fn new_id(node: NodeId, bucket: u64, conditions: &Conditions) -> Resu
 fn first_conditions(head: &Head) -> Conditions {
     let tags = |mark| {
         let field = upload_id(head).split('-').find_map(|field| field.strip_prefix(mark))?;
-        String::from_utf8(unhex(field)?).ok()
+        String::from_utf8(hex::decode(field).ok()?).ok()
     };
     let mut conditions = Conditions::default();
     conditions.matches = tags(MATCHES);

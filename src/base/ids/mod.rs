@@ -249,7 +249,9 @@ macro_rules! bytes {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(std::str::from_utf8(hex_encode(self.0).as_flattened()).map_err(|_| fmt::Error)?)
+                let mut digits = [0; 2 * $len];
+                hex::encode_to_slice(self.0, &mut digits).map_err(|_| fmt::Error)?;
+                f.write_str(std::str::from_utf8(&digits).map_err(|_| fmt::Error)?)
             }
         }
 
@@ -376,46 +378,10 @@ impl SegmentId {
     }
 }
 
-const HEX: &[u8; 16] = b"0123456789abcdef";
-
-/// Returns the two lower-case hexadecimal digits of each byte.
-pub(crate) fn hex_encode<const N: usize>(bytes: [u8; N]) -> [[u8; 2]; N] {
-    // `map` is not inlined, and calls a function for each byte.
-    let mut pairs = [[0; 2]; N];
-    for (pair, byte) in pairs.iter_mut().zip(&bytes) {
-        *pair = [HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]];
-    }
-    pairs
-}
-
-/// Value of each byte as a hexadecimal digit of either case, or `NO_DIGIT`.
-const DIGITS: [u8; 256] = {
-    let mut digits = [NO_DIGIT; 256];
-    let mut value = 0;
-    while value < HEX.len() {
-        digits[HEX[value] as usize] = value as u8;
-        digits[HEX[value].to_ascii_uppercase() as usize] = value as u8;
-        value += 1;
-    }
-    digits
-};
-const NO_DIGIT: u8 = 0xff;
-
 /// Parses lower- or upper-case hexadecimal of exactly `N` bytes.
 pub(crate) fn hex_decode<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-    let pairs: &[[u8; 2]; N] = pairs.try_into().ok()?;
-    let mut seen = 0;
     let mut bytes = [0; N];
-    // A plain loop takes about a quarter of the time that `map` takes on an array of this size. A start may decode a
-    // million.
-    for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
-        let high = DIGITS[usize::from(*high)];
-        let low = DIGITS[usize::from(*low)];
-        seen |= high | low;
-        *byte = high << 4 | low;
-    }
-    (seen != NO_DIGIT).then_some(bytes)
+    hex::decode_to_slice(text, &mut bytes).ok().map(|()| bytes)
 }
 
 #[cfg(test)]

@@ -9,9 +9,3 @@ pub fn vector(name: &str) -> String {
     let bytes = lines.take_while(|line| *line != "```").filter_map(|line| line.split_whitespace().nth(2));
     bytes.collect()
 }
-
-/// Returns bytes in hexadecimal.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

@@ -170,7 +170,7 @@ impl Body {
 mod tests {
     use super::*;
     use crate::base::digest::{Kernel, TreeHasher};
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     fn known(path: &str, content: &[u8], lasts: bool) -> KnownFile {
         let mut hasher = TreeHasher::new(Kernel::Ring);
@@ -191,7 +191,7 @@ mod tests {
         let table = [known("a", b"abc", true), known("b", b"abc", false)];
         save(&table, &path, Magic(MAGIC)).expect("written");
         let bytes = fs::read(&path).expect("there");
-        assert_eq!(hex(&bytes), vector("digests"));
+        assert_eq!(hex::encode(&bytes), vector("digests"));
         assert_eq!(load(&path, Magic(MAGIC)), table[..1], "a digest that does not last is not kept");
         assert!(load(&path, Magic(MAGIC_STACKED)).is_empty());
         for at in 0..bytes.len() {

@@ -297,7 +297,7 @@ fn file(reader: &mut Reader<'_>) -> Result<Listed, ListingError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     fn listed(path: &str) -> Listed {
         let attributes = Attributes { mode: 0o777, modified: -2 };
@@ -318,14 +318,14 @@ mod tests {
     fn pages_and_cursors_are_those_of_formats_md() {
         let mut all = archived("a/c", listed("a").attributes);
         all.push(omitted(b"a/d"));
-        assert_eq!(hex(&rows(&all)), vector("list rows"));
-        assert_eq!(hex(&wait(9)), vector("list wait"));
-        assert_eq!(hex(&failure("x")), vector("list failure"));
-        assert_eq!(hex(&name(true)), vector("list name"));
+        assert_eq!(hex::encode(rows(&all)), vector("list rows"));
+        assert_eq!(hex::encode(wait(9)), vector("list wait"));
+        assert_eq!(hex::encode(failure("x")), vector("list failure"));
+        assert_eq!(hex::encode(name(true)), vector("list name"));
         for (request, name) in
             [(ListRequest::Rows(b"a/b"), "cursor rows"), (ListRequest::Name(b"a/b"), "cursor name")]
         {
-            assert_eq!(hex(&request.encode()), vector(name));
+            assert_eq!(hex::encode(request.encode()), vector(name));
             assert_eq!(ListRequest::decode(&request.encode()), Some(request));
         }
     }

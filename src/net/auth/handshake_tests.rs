@@ -324,7 +324,7 @@ fn the_proofs_are_part_of_the_wire_format_and_never_change() {
     let (dials, hello) = start(&dialling(), Expected::AnyMember);
     let (_, welcome) = answer(&dialled(), &hello).unwrap();
     let (proof, _) = dials.welcome(&welcome).unwrap();
-    let hex = |proof: Proof| proof.0.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = |proof: Proof| hex::encode(proof.0);
     // This value was computed independently of this code, from the module's description and with another library's
     // HMAC.
     assert_eq!(hex(welcome.proof), "f5008d5b360ef0395febadacbe0499f2c5ee2fe435eb3bc0a3b6de5f880e54a6");

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use hex::FromHexError;
 use ring::hkdf;
 use zeroize::{Zeroize, Zeroizing};
 
@@ -54,10 +55,14 @@ impl Secret {
         let mut secret = Self(Box::new([0; SECRET_BYTES]));
         match found {
             HEX_CHARACTERS => {
-                for (place, byte) in secret.0.iter_mut().enumerate() {
-                    let nibble = |at: usize| nibble(plain[at]).ok_or(SecretError::NotHex { at });
-                    *byte = nibble(2 * place)? << 4 | nibble(2 * place + 1)?;
-                }
+                hex::decode_to_slice(plain.as_slice(), secret.0.as_mut_slice()).map_err(
+                    |error| match error {
+                        FromHexError::InvalidHexCharacter { index, .. } => SecretError::NotHex { at: index },
+                        FromHexError::OddLength | FromHexError::InvalidStringLength => {
+                            SecretError::Length { found }
+                        }
+                    },
+                )?;
             }
             BASE64_CHARACTERS => {
                 let decoded = STANDARD.decode_slice(&plain[..BASE64_CHARACTERS], &mut *secret.0);
@@ -74,15 +79,11 @@ impl Secret {
     /// dropped.
     #[must_use]
     pub fn text(&self) -> Zeroizing<String> {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        // The string gets its final size at once. A string that grows would leave a copy of its content in memory.
-        let mut text = Zeroizing::new(String::with_capacity(SECRET_BYTES * 2 + 1));
-        for byte in self.0.iter() {
-            text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-            text.push(char::from(DIGITS[usize::from(byte & 15)]));
-        }
-        text.push('\n');
-        text
+        // The text gets its final size at once. One that grows would leave a copy of its content in memory.
+        let mut text = vec![b'\n'; HEX_CHARACTERS + 1];
+        hex::encode_to_slice(self.0.as_slice(), &mut text[..HEX_CHARACTERS])
+            .expect("each byte has two places");
+        Zeroizing::new(String::from_utf8(text).expect("the digits are ASCII"))
     }
 
     /// Returns the secret's public name.
@@ -127,15 +128,6 @@ impl hkdf::KeyType for IdLength {
     }
 }
 
-fn nibble(character: u8) -> Option<u8> {
-    match character {
-        b'0'..=b'9' => Some(character - b'0'),
-        b'a'..=b'f' => Some(character - b'a' + 10),
-        b'A'..=b'F' => Some(character - b'A' + 10),
-        _ => None,
-    }
-}
-
 /// Public name of a secret. The name identifies the secret and reveals nothing about it (HKDF of 256 random bits).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct KeyId(pub [u8; 8]);
@@ -147,7 +139,7 @@ impl KeyId {
 
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -263,7 +263,7 @@ mod tests {
     fn the_tag_is_part_of_the_wire_format_and_never_changes() {
         let (mut a, _) = pair(1);
         send(&mut a.send, b"", b"");
-        let hex: String = a.send.tag(b"head", b"body").iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(a.send.tag(b"head", b"body"));
         // This value was computed independently of this code, with another library's HMAC.
         assert_eq!(hex, "6a89136534d89394aa009a25db65fa37");
     }

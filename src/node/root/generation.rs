@@ -98,7 +98,7 @@ impl RootGeneration {
 mod tests {
     use super::*;
     use crate::base::ids::{GroupId, LogEnd, LogIndex, NodeId, Term};
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
     use crate::state::cluster::Generation;
 
     fn generation() -> RootGeneration {
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_generation_file_has_the_documented_bytes() {
-        assert_eq!(hex(&generation().encode()), vector("generation"));
+        assert_eq!(hex::encode(generation().encode()), vector("generation"));
     }
 
     #[test]

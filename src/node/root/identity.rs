@@ -370,7 +370,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(Identity, u64), IdentityError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     const AT_VERSION: usize = 8;
     const AT_SHARDS: usize = 12;
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn an_identity_has_the_documented_bytes() {
-        assert_eq!(hex(&encode(&ID, 42)), vector("identity"));
+        assert_eq!(hex::encode(encode(&ID, 42)), vector("identity"));
     }
 
     #[test]

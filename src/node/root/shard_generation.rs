@@ -68,12 +68,11 @@ pub(crate) async fn add_to_list(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::hex;
 
     #[test]
     fn a_generation_has_the_released_bytes() {
         let released = "525759534847454e010000000707070707070707070707070707070706050403020100003a96df91";
-        assert_eq!(hex(&encode(ClusterId([7; 16]), LogIndex(0x0102_0304_0506))), released);
+        assert_eq!(hex::encode(encode(ClusterId([7; 16]), LogIndex(0x0102_0304_0506))), released);
     }
 
     #[test]

@@ -327,7 +327,7 @@ fn checksum(record: &[u8], salt: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     const STAMP: Stamp = Stamp { group: GroupId(7), salt: 0x1234_5678 };
 
@@ -341,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_record_has_the_documented_bytes() {
-        assert_eq!(hex(&encoded(b"abc")), vector("record"));
+        assert_eq!(hex::encode(encoded(b"abc")), vector("record"));
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl<'a> Claim<'a> {
             let request = canonical(head, path, query, headers, payload);
             is_mac(
                 &key,
-                &format!("{ALGORITHM}\n{context}\n{}", hex(digest(&SHA256, &request).as_ref())),
+                &format!("{ALGORITHM}\n{context}\n{}", hex::encode(digest(&SHA256, &request))),
                 self.signature,
             )
         };
@@ -195,13 +195,13 @@ impl<'a> Claim<'a> {
 impl Chain {
     /// Checks the signature of a chunk with this SHA-256.
     pub(super) fn check_chunk(&mut self, sha256: &[u8], signature: &str) -> Result<()> {
-        let empty = hex(digest(&SHA256, b"").as_ref());
-        self.check("PAYLOAD", &format!("{empty}\n{}", hex(sha256)), signature)
+        let empty = hex::encode(digest(&SHA256, b""));
+        self.check("PAYLOAD", &format!("{empty}\n{}", hex::encode(sha256)), signature)
     }
 
     /// Checks the signature of the lines after the last chunk.
     pub(super) fn check_trailer(&mut self, lines: &str, signature: &str) -> Result<()> {
-        self.check("TRAILER", &hex(digest(&SHA256, lines.as_bytes()).as_ref()), signature)
+        self.check("TRAILER", &hex::encode(digest(&SHA256, lines.as_bytes())), signature)
     }
 
     fn check(&mut self, kind: &str, digests: &str, signature: &str) -> Result<()> {
@@ -267,18 +267,7 @@ fn canonical(head: &Head, path: &str, query: &str, headers: &str, payload: &str)
 
 /// Compares a signature in constant time.
 pub(crate) fn is_mac(key: &hmac::Key, text: &str, signature: &str) -> bool {
-    unhex(signature).is_some_and(|signature| hmac::verify(key, text.as_bytes(), &signature).is_ok())
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
-}
-
-pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let (pairs, []) = text.as_bytes().as_chunks() else { return None };
-    pairs.iter().map(|[high, low]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok()).collect()
+    hex::decode(signature).is_ok_and(|signature| hmac::verify(key, text.as_bytes(), &signature).is_ok())
 }
 
 fn denied(why: &str) -> Error {

@@ -7,7 +7,7 @@ use crate::base::ids::ClusterId;
 /// Returns a new random secret for a cluster, as `ringway secret new` writes it. Every node gets the same one.
 #[must_use]
 pub fn new_secret() -> String {
-    random::<32>().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(random::<32>())
 }
 
 /// Returns a new random id for a cluster. Every node gets the same one.

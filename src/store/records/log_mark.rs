@@ -124,7 +124,7 @@ impl LogMark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     const MARK: LogMark = LogMark {
         incarnation: Incarnation([9; 16]),
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_log_mark_has_the_documented_bytes() {
-        assert_eq!(hex(&MARK.encode()), vector("log-mark"));
+        assert_eq!(hex::encode(MARK.encode()), vector("log-mark"));
     }
 
     #[test]

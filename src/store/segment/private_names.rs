@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::base::ids::{Digest, LogIndex, SegmentId, hex_decode, hex_encode};
+use crate::base::ids::{Digest, LogIndex, SegmentId, hex_decode};
 
 use super::disk::identity::Identity;
 use super::path::RelativePath;
@@ -202,9 +202,9 @@ impl fmt::Display for SegmentVersion {
         let mut name = [b'-'; VERSION_DIGITS + 2];
         let (index, rest) = name.split_at_mut(INDEX_DIGITS);
         let (ordinal, root) = rest[1..].split_at_mut(ORDINAL_DIGITS);
-        index.copy_from_slice(hex_encode(self.id.index.0.to_be_bytes()).as_flattened());
-        ordinal.copy_from_slice(hex_encode(self.id.ordinal.to_be_bytes()).as_flattened());
-        root[1..].copy_from_slice(hex_encode(self.root.0).as_flattened());
+        hex::encode_to_slice(self.id.index.0.to_be_bytes(), index).map_err(|_| fmt::Error)?;
+        hex::encode_to_slice(self.id.ordinal.to_be_bytes(), ordinal).map_err(|_| fmt::Error)?;
+        hex::encode_to_slice(self.root.0, &mut root[1..]).map_err(|_| fmt::Error)?;
         f.write_str(std::str::from_utf8(&name).map_err(|_| fmt::Error)?)
     }
 }

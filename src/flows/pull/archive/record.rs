@@ -83,14 +83,14 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     #[test]
     fn a_record_is_that_of_formats_md_and_all_damage_is_noticed() {
         let entries = [("a".to_owned(), None), ("a/c".to_owned(), Some("b".to_owned()))].into();
         let record = Record { is_durable: true, entries };
         let bytes = record.encode();
-        assert_eq!(hex(&bytes), vector("pulled entries"));
+        assert_eq!(hex::encode(&bytes), vector("pulled entries"));
         assert_eq!(Record::decode(&bytes), Some(record));
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();

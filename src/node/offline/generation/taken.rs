@@ -104,7 +104,6 @@ impl Taken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::hex;
 
     #[test]
     fn a_record_of_taken_appends_has_the_released_bytes() {
@@ -115,7 +114,7 @@ mod tests {
             "020000000300000077616c0500000000000000040000000000000001000000",
             "030000000000000001000000000000000000000000000000328f9d1f",
         ];
-        assert_eq!(hex(&Taken(vec![(ClusterId([7; 16]), vec![extent])]).encode()), released.concat());
+        assert_eq!(hex::encode(Taken(vec![(ClusterId([7; 16]), vec![extent])]).encode()), released.concat());
     }
 
     #[test]

@@ -201,7 +201,7 @@ fn decode_frame(file: &[u8]) -> Option<(Change, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     fn decoded(file: &[u8]) -> (Vec<Change>, Option<InventoryDamage>) {
         let mut changes = Vec::new();
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn the_inventory_is_written_as_its_vector() {
-        assert_eq!(hex(&file()), vector("inventory"));
+        assert_eq!(hex::encode(file()), vector("inventory"));
     }
 
     #[test]

@@ -142,7 +142,7 @@ pub(in crate::store::segment) fn map_decode(bytes: &[u8], head: &MapHead, count:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::wire::page::{hex, vector};
+    use crate::base::wire::page::vector;
 
     fn head() -> MapHead {
         let id = SegmentId { index: LogIndex(9), ordinal: 2 };
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_bitmap_has_the_documented_bytes() {
-        assert_eq!(hex(&map_encode(&head(), &some_bits())), vector("staged"));
+        assert_eq!(hex::encode(map_encode(&head(), &some_bits())), vector("staged"));
     }
 
     #[test]
