@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::base::config::NodeConfig;
 use crate::base::ids::ShardId;
 use crate::node::offline::verify::is_root;
+use crate::store::blocking::mounts::{self, Mount, unescape};
 use crate::store::blocking::new_file::replace_durably;
 
-const MOUNTS: &str = "/proc/self/mountinfo";
 const FSTAB: &str = "/etc/fstab";
 /// Name of a note in a folder that belongs to one node.
 const NOTE: &str = "root.disk";
@@ -24,16 +24,6 @@ const NOTE: &str = "root.disk";
 struct Note {
     root: PathBuf,
     mount_point: PathBuf,
-}
-
-/// Line of the mount table.
-struct Mount<'a> {
-    device: &'a str,
-    /// Option that tells the subvolumes of btrfs apart, which share one device.
-    subvolume: Option<&'a str>,
-    /// Folder of the file system that is mounted.
-    folder: PathBuf,
-    point: PathBuf,
 }
 
 /// Returns the places for the notes of a node: beside its configuration, in the state directory of its service, and
@@ -128,23 +118,13 @@ fn resolved(path: &Path) -> PathBuf {
 
 /// Returns the point at which the disk of a path is mounted.
 fn mount_point(path: &Path) -> Option<PathBuf> {
-    let table = fs::read(MOUNTS).ok()?;
-    let table = String::from_utf8_lossy(&table);
-    let mounts = table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(2);
-        Some(Mount {
-            subvolume: line.split([' ', ',']).find(|option| option.starts_with("subvolid=")),
-            device: fields.next()?,
-            folder: unescaped(fields.next()?),
-            point: unescaped(fields.next()?),
-        })
-    });
-    let mut above = Vec::from_iter(mounts.filter(|mount| path.starts_with(&mount.point)));
+    let mut above = mounts::read().ok()?;
+    above.retain(|mount| path.starts_with(&mount.point));
     above.sort_by_key(|mount| mount.point.components().count());
     // A sandbox mounts each writable folder on itself, also a bare mount point.
-    let shows_the_same = |outer: &Mount<'_>, inner: &Mount<'_>| {
+    let shows_the_same = |outer: &Mount, inner: &Mount| {
         let rest = inner.point.strip_prefix(&outer.point);
-        (outer.device, outer.subvolume) == (inner.device, inner.subvolume)
+        (&outer.device, outer.subvolume()) == (&inner.device, inner.subvolume())
             && rest.is_ok_and(|rest| outer.folder.join(rest) == inner.folder)
     };
     let disk =
@@ -155,17 +135,11 @@ fn mount_point(path: &Path) -> Option<PathBuf> {
 /// Returns the mount points in /etc/fstab, without the folders that are mounted on themselves.
 fn fstab_points() -> Vec<PathBuf> {
     let table = fs::read(FSTAB).unwrap_or_default();
-    let point = |line: &str| {
-        let mut fields = line.split_whitespace();
-        let source = unescaped(fields.next().filter(|source| !source.starts_with('#'))?);
-        let point = unescaped(fields.next()?);
+    let point = |line: &[u8]| {
+        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        let source = unescape(fields.next().filter(|source| !source.starts_with(b"#"))?);
+        let point = unescape(fields.next()?);
         (point.is_absolute() && point != source).then(|| resolved(&point))
     };
-    String::from_utf8_lossy(&table).lines().filter_map(point).collect()
-}
-
-/// Returns a path of either table, where a blank is `\040`.
-fn unescaped(text: &str) -> PathBuf {
-    let codes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    codes.iter().fold(text.to_owned(), |text, (code, plain)| text.replace(code, plain)).into()
+    table.split(|byte| *byte == b'\n').filter_map(point).collect()
 }

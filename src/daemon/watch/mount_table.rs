@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-const TABLE: &str = "/proc/self/mountinfo";
+use crate::store::blocking::mounts::{self, Mount, TABLE};
 
 pub(super) struct MountTable {
     /// The kernel marks this descriptor when the table changes.
     marked: File,
-    /// Path of the directory, and the lines of the mounts above and below it.
-    known: Option<(PathBuf, Vec<String>)>,
+    /// Path of the directory, and the mounts above and below it.
+    known: Option<(PathBuf, Vec<Mount>)>,
 }
 
 impl MountTable {
@@ -30,23 +30,20 @@ impl MountTable {
     /// Returns whether the directory may show other files since the last call. If it `was_read` meanwhile, every change
     /// counts, because the reader may have seen a mount that has gone again.
     pub(super) fn is_changed(&self, was_read: bool) -> bool {
-        let differs = |(path, lines): &(PathBuf, Vec<String>)| mounts_of(path).as_ref() != Some(lines);
+        let differs = |(path, lines): &(PathBuf, Vec<Mount>)| mounts_of(path).as_ref() != Some(lines);
         poll(&mut [PollFd::new(&self.marked, PollFlags::PRI)], Some(&Timespec::default())) != Ok(0)
             && (was_read || self.known.as_ref().is_none_or(differs))
     }
 }
 
-fn mounts_of(directory: &Path) -> Option<Vec<String>> {
-    Some(concerning(&String::from_utf8_lossy(&fs::read(TABLE).ok()?), directory.to_str()?))
+fn mounts_of(directory: &Path) -> Option<Vec<Mount>> {
+    Some(concerning(mounts::read().ok()?, directory))
 }
 
-/// Returns the lines of a table whose mount points are above or below a directory.
-fn concerning(table: &str, directory: &str) -> Vec<String> {
-    let escape =
-        |path: String, special: char| path.replace(special, &format!("\\{:03o}", u32::from(special)));
-    let directory = PathBuf::from("\\ \t\n".chars().fold(directory.to_owned(), escape));
-    let is_near = |point: &str| directory.starts_with(point) || Path::new(point).starts_with(&directory);
-    table.lines().filter(|line| line.split(' ').nth(4).is_none_or(is_near)).map(str::to_owned).collect()
+/// Returns the mounts whose points are above or below a directory.
+fn concerning(mut mounts: Vec<Mount>, directory: &Path) -> Vec<Mount> {
+    mounts.retain(|mount| directory.starts_with(&mount.point) || mount.point.starts_with(directory));
+    mounts
 }
 
 #[cfg(test)]
@@ -58,6 +55,7 @@ mod tests {
         let line = |point: &str| format!("36 35 98:0 / {point} rw - ext4 /dev/sda rw");
         let near = ["/", "/srv", r"/srv/a\040\134b", r"/srv/a\040\134b/c"].map(line);
         let far = ["/run/pod", "/srv/a", r"/srv/a\040\134bc"].map(line);
-        assert_eq!(concerning(&[far.join("\n"), near.join("\n")].join("\n"), r"/srv/a \b"), near);
+        let table = |lines: &[String]| mounts::parse(lines.join("\n").as_bytes()).expect("a table");
+        assert_eq!(concerning(table(&[&far[..], &near].concat()), Path::new(r"/srv/a \b")), table(&near));
     }
 }

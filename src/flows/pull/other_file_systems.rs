@@ -11,6 +11,7 @@ use super::listing::Boxed;
 use crate::flows::directory::entry::{Entries, Entry, ROOT};
 use crate::flows::directory::survey::PART;
 use crate::flows::pull::archive::record::Record;
+use crate::store::blocking::mounts;
 use crate::store::segment::{PRIVATE_FOLDER, is_inside_link};
 use crate::uring::project_of;
 
@@ -57,15 +58,8 @@ fn project(folder: &Path) -> Option<u32> {
 
 /// Mount points below a directory. A rename between two mounts fails, even if both are of one file system.
 fn mounts_below(dest: &Path) -> Vec<PathBuf> {
-    let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let points = table.lines().filter_map(|line| line.split(' ').nth(4)).map(unescaped).map(PathBuf::from);
+    let points = mounts::read().unwrap_or_default().into_iter().map(|mount| mount.point);
     points.filter(|point| point != dest && point.starts_with(dest)).collect()
-}
-
-/// Text of the mount table, where a blank is `\040`.
-fn unescaped(text: &str) -> String {
-    let codes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    codes.iter().fold(text.to_owned(), |text, (code, plain)| text.replace(code, plain))
 }
 
 struct Finder<'a> {
@@ -237,6 +231,5 @@ mod tests {
         assert_eq!((of.found.len(), refused), (1, ["loop/", "lost/"].into()));
         let unneeded = places(&dest, &listed(&["x"]), &Entries::new());
         assert_eq!((unneeded.found.len(), unneeded.refused), (1, vec![]));
-        assert_eq!(unescaped("/a\\040b"), "/a b");
     }
 }

@@ -9,6 +9,7 @@
 //! - `digests` hashes files, and `segment_chunks` verifies parts of them. `imported` hashes the files of an import.
 //! - `cached` sends parts of files from the page cache. `cut_folder` recognises a directory with cuts.
 //! - `new_file` creates small files, and replaces them by a landing, and `paths` takes relative paths apart.
+//! - `mounts` reads the table of mounts.
 
 pub(crate) mod cached;
 pub(crate) mod cut_folder;
@@ -18,6 +19,7 @@ pub(crate) mod disk;
 pub(crate) mod host_disk;
 pub(crate) mod imported;
 pub(crate) mod landing;
+pub(crate) mod mounts;
 pub(crate) mod new_file;
 pub(crate) mod outline;
 pub(crate) mod paths;
