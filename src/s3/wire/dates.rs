@@ -1,36 +1,15 @@
 //! Dates of conditions, also in the forms that clients write in place of HTTP's.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use chrono::{DateTime, NaiveDateTime};
 
-const MONTHS: [&str; 12] =
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+/// Forms in UTC that are neither RFC 2822 nor RFC 3339: that of Go and Java, and the two obsolete ones of HTTP.
+const OTHER_FORMS: [&str; 3] = ["%d %b %Y %T UTC", "%d-%b-%y %T GMT", "%a %b %e %T %Y"];
 
-/// Returns the seconds since 1970 of a date, and 0 for an earlier one.
+/// Returns the seconds since 1970 of a date, and 0 for an earlier one. A day of the week before a comma does not count.
 pub(super) fn seconds_of(text: &str) -> Option<u64> {
-    let strict = httpdate::parse_http_date(text).ok().or_else(|| of_rfc3339(text));
-    strict.map_or_else(|| of_mail(text), seconds)
-}
-
-/// Reads a date such as `Wed, 1 Jan 2020 01:00:00 +0100`. The day of the week does not count.
-fn of_mail(text: &str) -> Option<u64> {
-    let rest = text.split_once(',').map_or(text, |(_, rest)| rest);
-    let [day, month, year, time, zone] = Vec::from_iter(rest.split_whitespace())[..] else { return None };
-    let month = MONTHS.iter().position(|name| name.eq_ignore_ascii_case(month))? + 1;
-    let ahead = match zone {
-        "GMT" | "UTC" => 0,
-        _ => i64::from(zone.parse::<i16>().ok().filter(|_| zone.len() == 5)?),
-    };
-    if year.len() == 4 && year.parse::<u16>().ok()? < 1970 {
-        return Some(0);
-    }
-    let local = seconds(of_rfc3339(&format!("{year}-{month:02}-{day:0>2}T{time}Z"))?)?;
-    Some(local.saturating_add_signed(-(ahead / 100 * 3600 + ahead % 100 * 60)))
-}
-
-fn of_rfc3339(text: &str) -> Option<SystemTime> {
-    text.is_ascii().then(|| humantime::parse_rfc3339(text).ok())?
-}
-
-fn seconds(time: SystemTime) -> Option<u64> {
-    Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
+    let text = text.split_once(',').map_or(text, |(_, date)| date).trim();
+    let zoned = DateTime::parse_from_rfc2822(text).or_else(|_| DateTime::parse_from_rfc3339(text));
+    let other = || OTHER_FORMS.iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok());
+    let time = zoned.ok().map(|time| time.naive_utc()).or_else(other)?;
+    Some(time.and_utc().timestamp().try_into().unwrap_or(0))
 }

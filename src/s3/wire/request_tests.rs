@@ -112,5 +112,10 @@ fn every_form_of_a_date_has_the_same_time() {
         let odd = text(seed, &["1 ", "Jan ", "2020 ", "é", ",", "-9999 ", "25:00:00 ", "GMT "]);
         assert_eq!(seconds_of(&format!("1 Jan 2020 {odd}")), None, "{odd}");
     }
+    for form in
+        ["Sunday, 06-Nov-94 08:49:37 GMT", "Sun Nov  6 08:49:37 1994", "Mon, 06 Nov 1994 08:49:37 GMT"]
+    {
+        assert_eq!(seconds_of(form), Some(784_111_777), "{form}");
+    }
     assert_eq!(seconds_of("Mon, 01 Jan 0001 00:00:00 GMT"), Some(0));
 }
