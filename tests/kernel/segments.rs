@@ -7,7 +7,10 @@ use std::path::Path;
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks};
 use ringway::internal::ImportWriter;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Gone, Health, Ownership, RelativePath, Shared, Sharing, Store, StoreOptions, Want};
+use ringway::segment::{
+    Gone, Health, Ownership, RelativePath, Shared, Sharing, Store, StoreOptions, Want, healing, recovery,
+    reuse,
+};
 use ringway::uring::{Buffer, WriteScheduler};
 use ringway::{LogIndex, SegmentId};
 
@@ -87,7 +90,7 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
             land(&store, &want, &chunks, &bytes).await;
             assert_eq!(std::fs::read(root.join("segments").join(&name)).expect("it landed"), bytes, "{len}");
             assert_eq!(read(&store, want.id).await, bytes);
-            assert_eq!(store.healing.verify(want.id).await, Ok(Health::Sound));
+            assert_eq!(healing::verify(&store, want.id).await, Ok(Health::Sound));
         }
         if !store.disk.paths().direct {
             skip("O_DIRECT on the build's file system");
@@ -100,7 +103,7 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
         assert_eq!(store.inventory.held().count(), sizes.len(), "records and statx agree");
         let bytes = content(2 * CHUNK_BYTES + 4097, 6);
         let (again, _) = segment(100, "b/again.seg", &bytes);
-        let sharing = store.reuse.link_existing(&again).await.expect("a sound disk").expect("it is held");
+        let sharing = reuse::link_existing(&store, &again).await.expect("a sound disk").expect("it is held");
         let Sharing::Staged(landing, shared) = sharing else { panic!("another name: {sharing:?}") };
         assert!(matches!(shared, Shared::Linked | Shared::Reflinked), "{shared:?}");
         landing.land().await.expect("a sound disk");
@@ -187,7 +190,7 @@ fn a_segment_of_the_longest_path_is_read_and_found_again() {
             let (want, chunks) = segment(1, &name, &bytes);
             match life {
                 0 => land(&store, &want, &chunks, &bytes).await,
-                _ => drop(store.reconciler.reconcile([want.clone()]).await.expect("a sound disk")),
+                _ => drop(recovery::reconcile(&store, [want.clone()]).await.expect("a sound disk")),
             }
             assert!(store.is_held(want.id, want.root));
             assert_eq!(read(&store, want.id).await, bytes);

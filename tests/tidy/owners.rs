@@ -17,6 +17,9 @@ const SHARED: [(&[&str], &[&str]); 2] = [
     (&["NewSegment"], &["src/shard/types/"]),
 ];
 
+/// Folders of the store that have no state. Their functions stand above all parts, and take the store.
+const STATELESS: [&str; 4] = ["growing", "healing", "recovery", "reuse"];
+
 fn folder(source: &Source) -> &str {
     source.path.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
@@ -66,7 +69,9 @@ fn wholes(source: &Source) -> Vec<String> {
     let whole = match folder(source) {
         _ if source.path.starts_with("src/shard/types/") => return Vec::new(),
         part if part.starts_with("src/shard/") => "Shard",
-        part if part.starts_with("src/store/segment/") => "Store",
+        part if part.strip_prefix("src/store/segment/").is_some_and(|name| !STATELESS.contains(&name)) => {
+            "Store"
+        }
         _ => return Vec::new(),
     };
     let places = [whole, "Parts"].into_iter().flat_map(|name| words(&source.code, name));
@@ -132,6 +137,7 @@ fn a_part_that_holds_the_store_is_found() {
     let found = |path| wholes(&Source::new(path, "struct A(Weak<Parts>, Store, StoreOptions);")).len();
     assert_eq!(found("src/store/segment/pins/state.rs"), 2);
     assert_eq!(found("src/store/segment/open.rs"), 0);
+    assert_eq!(found("src/store/segment/healing/scrub.rs"), 0);
 }
 
 #[test]

@@ -22,7 +22,9 @@ use crate::flows::pull::archive::record::Record;
 use crate::flows::pull::archive::tree::Tree;
 use crate::store::blocking::digests::kernel;
 use crate::store::blocking::new_file::close_folder;
-use crate::store::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want};
+use crate::store::segment::{
+    DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want, recovery,
+};
 use crate::uring::{Acl, FirstName, WriteScheduler};
 
 /// A place of the destination, compared with the list.
@@ -57,7 +59,7 @@ impl Destination {
         let archive = !listing.entries.is_empty();
         if archive {
             store.directory.leave_folders_alone();
-            store.reconciler.forget_unnamed().await.map_err(|error| refused(&error))?;
+            recovery::forget_unnamed(&store).await.map_err(|error| refused(&error))?;
         }
         let (mut have, mut want, gone) = sort_out(store, listed);
         recognise(store, &mut have, &mut want).await?;
@@ -169,9 +171,9 @@ async fn recognise(store: &Store, have: &mut Files, want: &mut Files) -> Result<
         .peekable();
     while wants.peek().is_some() {
         for wanted in
-            store.reconciler.mark_occupied(&Vec::from_iter(wants.by_ref().take(PAGE_ENTRIES_MAX))).await
+            recovery::mark_occupied(&store, &Vec::from_iter(wants.by_ref().take(PAGE_ENTRIES_MAX))).await
         {
-            if store.reconciler.recognise_wanted(wanted).await.map_err(|error| refused(&error))? {
+            if recovery::recognise_wanted(&store, wanted).await.map_err(|error| refused(&error))? {
                 known.push(wanted.id);
             }
         }
@@ -250,7 +252,7 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
         let part = root.join(PRIVATE_FOLDER).join(PART);
         fs::File::options().append(true).create(true).open(part).map_err(|error| bad(&error))?;
     }
-    store.reconciler.recognise_recorded().await.map_err(|error| refused(&error))?;
+    recovery::recognise_recorded(&store).await.map_err(|error| refused(&error))?;
     Ok(Rc::new(store))
 }
 

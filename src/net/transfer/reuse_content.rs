@@ -7,7 +7,7 @@ use std::fmt;
 use crate::base::ids::{Digest, GroupId};
 use crate::base::limits::LOOK_TIMEOUT;
 use crate::base::log_target;
-use crate::store::segment::{self, LinkError, Sharing, Spare, Store, WriteError};
+use crate::store::segment::{self, LinkError, Sharing, Spare, Store, WriteError, reuse};
 use crate::uring::{MailSender, mailbox, timeout};
 
 use super::failure::{Failure, Fetched};
@@ -27,7 +27,7 @@ impl ContentLookup {
     /// Answers for the other shards on a core, without any I/O.
     pub fn answer<'a>(self, stores: impl Iterator<Item = &'a Store> + Clone) {
         let find =
-            |(root, len): &(Digest, u64)| stores.clone().find_map(|store| store.reuse.spare(*root, *len));
+            |(root, len): &(Digest, u64)| stores.clone().find_map(|store| reuse::spare(&store, *root, *len));
         let found: Vec<_> = self.contents.iter().map(find).collect();
         // A shard that has stopped waiting fetches the content.
         let _given_up = self.answer.try_send(found);
@@ -141,8 +141,8 @@ impl Fetcher {
         let id = want.id;
         let bytes = want.len;
         let sharing = match &place {
-            Place::Own => self.store.reuse.link_existing(&want).await.transpose()?,
-            Place::Other(spare) => self.store.reuse.link_spare(&want, spare).await,
+            Place::Own => reuse::link_existing(&self.store, &want).await.transpose()?,
+            Place::Other(spare) => reuse::link_spare(&self.store, &want, spare).await,
         };
         let landed = match sharing {
             Ok(Sharing::Renamed(_)) => Fetched::Linked(bytes),
@@ -182,7 +182,7 @@ impl Fetcher {
         }
         let staged = async {
             self.store.removal.clear_way(want).await?;
-            self.store.reuse.stage_from_content(want).await
+            reuse::stage_from_content(&self.store, want).await
         };
         match staged.await {
             Ok(Some(landing)) if landing.is_drafted() => match is_wanted.await {

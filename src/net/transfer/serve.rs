@@ -21,6 +21,7 @@ use crate::base::wire::{Body, Chunk, ChunkList, Cursor, Fetch, FetchRefused, Lis
 use crate::net::transport::{Message, Stream, StreamError, StreamSender, Who};
 use crate::store::segment::{
     ChunkUnread, ChunkedFile, NotReady, Partial, ReadError, Reader, SegmentVersion, Store, WriteError,
+    healing,
 };
 use crate::uring::{Buffer, Core, Extent, Permit, QuotaPool, Semaphore, deadline, timeout};
 
@@ -344,7 +345,7 @@ impl Holdings {
         match self {
             Self::Store(store) => match (store.record(id), store.staging.partial(id, root)) {
                 (None, Some(partial)) => Ok(Open::Partial(partial, Rc::clone(store), id, root)),
-                (None, None) => match store.healing.open_damaged(id, root).await {
+                (None, None) => match healing::open_damaged(&store, id, root).await {
                     Some((file, chunks)) => Ok(Open::Damaged(file, chunks, store.kernel())),
                     None => Box::pin(store.pins.open_kept(id, root))
                         .await

@@ -15,6 +15,7 @@ use crate::base::wire::{decode_value, encode_value};
 use crate::raft::{Member, MemberState};
 use crate::state::cluster::{Has, Holding, HoldingBuilder};
 use crate::state::manifest::Entry;
+use crate::store::segment::healing;
 use crate::uring::{Core, timeout, yield_now};
 
 /// Longest time for which an answer waits for files that are on their way. Under load there are always some.
@@ -208,7 +209,9 @@ impl Copies {
         let mut after = None;
         let end = self.replica.store.inventory.last_and_count().map(|(last, _)| last);
         while after < end {
-            let (Some(last), _) = self.replica.store.healing.look_at_files(after).await.ok()? else { break };
+            let (Some(last), _) = healing::look_at_files(&self.replica.store, after).await.ok()? else {
+                break;
+            };
             after = Some(last);
             yield_now().await;
         }

@@ -15,6 +15,7 @@ use crate::base::problems::{Problem, ProblemKind};
 use crate::shard::types::tail::TailError;
 use crate::state::growing_rules::History;
 use crate::state::manifest::Entry;
+use crate::store::segment::growing;
 use crate::uring::{Errno, Priority, sleep};
 
 /// Name of the label with the history of a segment that was replicated while it grew.
@@ -199,13 +200,10 @@ impl Tails {
                     .map_err(disk)?;
             }
             (Some(file), None) if is_writer && tail.is_owned() && is_stale => {
-                self.replica.store.growing.remove_growing(&file, &tail.path).await.map_err(disk)?;
+                growing::remove_growing(&self.replica.store, &file, &tail.path).await.map_err(disk)?;
             }
             (Some(file), _) if is_writer && !is_origin && (is_stale || why.is_some()) => {
-                self.replica
-                    .store
-                    .growing
-                    .set_growing_aside(&file, &tail.path, tail.id(), why)
+                growing::set_growing_aside(&self.replica.store, &file, &tail.path, tail.id(), why)
                     .await
                     .map_err(disk)?;
             }
@@ -214,14 +212,12 @@ impl Tails {
         }
         // A writer that has become a replica has left its engine's file at the path.
         if is_stale && !is_writer && !is_origin && tail.id().is_some() {
-            match self.replica.store.growing.open_growing(&tail.path, false).await {
-                Ok(file) => self
-                    .replica
-                    .store
-                    .growing
-                    .set_growing_aside(&file, &tail.path, tail.id(), None)
-                    .await
-                    .map_err(disk)?,
+            match growing::open_growing(&self.replica.store, &tail.path, false).await {
+                Ok(file) => {
+                    growing::set_growing_aside(&self.replica.store, &file, &tail.path, tail.id(), None)
+                        .await
+                        .map_err(disk)?
+                }
                 Err(error)
                     if [Errno::NOT_FOUND, Errno::IS_A_DIRECTORY, Errno::NOT_A_DIRECTORY]
                         .contains(&error.errno) => {}

@@ -9,7 +9,7 @@ use super::tail::Tail;
 use crate::base::ids::Nanos;
 use crate::base::log_target;
 use crate::state::manifest::Entry;
-use crate::store::segment::{DiskError, LandError, LandGrownError, Want};
+use crate::store::segment::{DiskError, LandError, LandGrownError, Want, growing};
 use crate::uring::{Errno, timeout};
 
 /// Time for which the next of the last bytes may still arrive from the writer.
@@ -65,7 +65,7 @@ impl Tails {
             self.move_copy_to_trash(&tail).await;
             // No engine removes this file, and its record goes with the shard.
             if tail.is_owned() && tail.state.borrow().is_writer {
-                self.replica.store.growing.give_up_growing(&tail.path).await?;
+                growing::give_up_growing(&self.replica.store, &tail.path).await?;
             }
         }
         Ok(())
@@ -134,7 +134,7 @@ impl Tails {
         }
         let hasher = tail.state.borrow().hasher.clone().filter(|hasher| hasher.len() == want.len);
         let chunks = hasher.map(|hasher| hasher.finish().into());
-        match self.replica.store.growing.land_grown(want, &tail.folder, &tail.data(), chunks).await {
+        match growing::land_grown(&self.replica.store, want, &tail.folder, &tail.data(), chunks).await {
             Ok(_) | Err(LandGrownError::Land(LandError::Held)) => true,
             Err(error) => {
                 tracing::info!(

@@ -11,7 +11,7 @@ use crate::base::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::base::log_target;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::state::growing_rules::{History, Listing, REDO_START, RedoLog, TailRecord};
-use crate::store::segment::{DiskError, RelativePath};
+use crate::store::segment::{DiskError, RelativePath, growing};
 use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority};
 
 impl Tails {
@@ -22,7 +22,7 @@ impl Tails {
 
     /// Reads the records of an earlier start.
     pub(crate) async fn load(self: &Rc<Self>) -> Result<(), DiskError> {
-        let folder = self.replica.store.growing.tails().await?;
+        let folder = growing::tails(&self.replica.store).await?;
         self.check_folder(folder.as_ref()).await;
         let Some(folder) = folder else {
             self.tails_loaded();
@@ -145,7 +145,7 @@ impl Tails {
             }
         }
         if tail.state.borrow().is_writer {
-            let file = self.replica.store.growing.open_growing(&tail.path, false).await;
+            let file = growing::open_growing(&self.replica.store, &tail.path, false).await;
             let is_registered = self.replica.manifest().by_path(&record.path).is_some();
             match file {
                 Err(error) if error.errno != Errno::NOT_FOUND && !is_registered => return Err(error.errno),

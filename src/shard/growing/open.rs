@@ -14,7 +14,7 @@ use crate::net::transport::Stream;
 use crate::shard::types::tail::{TailError, TailOptions};
 use crate::state::growing_rules::{Ballot, History, Term};
 use crate::state::manifest::{GrowingFile, Opener};
-use crate::store::segment::{RelativePath, copy_range};
+use crate::store::segment::{RelativePath, copy_range, growing};
 use crate::uring::{Buffer, Core, Priority, sleep, timeout};
 
 /// Pause before the replicas are asked again.
@@ -257,7 +257,8 @@ impl Tails {
             Some(file) => file,
             None => {
                 // This node has had no copy. An engine may have written the file before it opened the tail.
-                let file = self.replica.store.growing.open_growing(&tail.path, true).await.map_err(disk)?;
+                let file =
+                    growing::open_growing(&self.replica.store, &tail.path, true).await.map_err(disk)?;
                 tail.state.borrow_mut().is_writer = true;
                 file
             }

@@ -14,7 +14,7 @@ use crate::base::limits::{
 use crate::base::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, Writer};
 use crate::net::transport::Stream;
 use crate::state::growing_rules::{Ballot, History};
-use crate::store::segment::{RelativePath, copy_start};
+use crate::store::segment::{RelativePath, copy_start, growing};
 use crate::uring::{Buffer, Core, Errno, Reach, Room, timeout};
 
 /// Longest time for which a new writer's step waits until this node has applied what the writer has.
@@ -304,7 +304,7 @@ impl Tails {
         }
         let Some(named) = named else { return Ok(()) };
         tail.flush().await?;
-        self.replica.store.growing.remove_growing(&named, &tail.path).await.map_err(|error| error.errno)
+        growing::remove_growing(&self.replica.store, &named, &tail.path).await.map_err(|error| error.errno)
     }
 }
 

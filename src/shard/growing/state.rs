@@ -14,7 +14,7 @@ use crate::shard::replica::{Proposals, Replica};
 use crate::shard::types::tail::{TailError, TailReader};
 use crate::state::growing_rules::{Copy, Reach};
 use crate::state::manifest::{Entry, SafePath, Voters};
-use crate::store::segment::RelativePath;
+use crate::store::segment::{RelativePath, growing};
 use crate::uring::{Dir, Notify, timeout};
 
 /// Pause before a copy that could not be read or landed is tried again.
@@ -205,7 +205,7 @@ impl Tails {
         let known = self.folder.borrow().clone();
         let folder = match known {
             Some(folder) => folder,
-            None => self.replica.store.growing.make_tails().await.map_err(disk)?,
+            None => growing::make_tails(&self.replica.store).await.map_err(disk)?,
         };
         *self.folder.borrow_mut() = Some(folder.clone());
         Ok(folder)

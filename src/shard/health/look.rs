@@ -8,7 +8,7 @@ use super::scrub::seconds;
 use super::state::Health;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::problems::{Problem, ProblemKind};
-use crate::store::segment::Identity;
+use crate::store::segment::{Identity, healing};
 use crate::uring::{Core, sleep, yield_now};
 
 /// Pause between two looks.
@@ -61,7 +61,7 @@ impl Health {
             oldest = oldest.into_iter().chain(verified).min();
             let Some(to) = page.last().copied() else { break };
             while after.is_none_or(|after| after < to) {
-                match self.replica.store.healing.look_at_files(after).await {
+                match healing::look_at_files(&self.replica.store, after).await {
                     Ok((Some(last), found)) => {
                         changed
                             .extend(found.into_iter().filter_map(|(id, found)| self.is_changed(id, found)));

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::state::Health;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::shard::types::absence::MissingFiles;
-use crate::store::segment::{DiskError, Named};
+use crate::store::segment::{DiskError, Named, healing};
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the files that are being fetched.
@@ -23,7 +23,7 @@ impl Health {
         until: Nanos,
     ) -> Result<MissingFiles, DiskError> {
         let store = &self.replica.store;
-        store.healing.reopen_directory(!paths.is_empty()).await?;
+        healing::reopen_directory(&store, !paths.is_empty()).await?;
         let mut done = MissingFiles::default();
         let mut left = paths;
         let mut fetched = BTreeSet::new();

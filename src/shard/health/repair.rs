@@ -6,7 +6,7 @@ use super::state::Health;
 use crate::base::config::Work;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::state::manifest::Entry;
-use crate::store::segment::EngineName;
+use crate::store::segment::{EngineName, healing, recovery};
 use crate::uring::{sleep, timeout};
 
 /// Interval at which files are looked at that changed a moment ago.
@@ -20,7 +20,7 @@ const LOOK_PAUSE: Nanos = Nanos::from_millis(20);
 impl Health {
     /// Looks again at a segment's file, which a reader could not open.
     pub async fn look_again(&self, id: SegmentId) {
-        self.replica.store.healing.look_again(id).await;
+        healing::look_again(&self.replica.store, id).await;
         sleep(LOOK_PAUSE).await;
     }
 
@@ -50,13 +50,13 @@ impl Health {
     /// The reason as a text.
     pub async fn restore_file(&self, id: SegmentId) -> Result<bool, String> {
         // Nobody may have noticed the change yet. The registered content is then fetched first.
-        self.replica.store.healing.look_again(id).await;
+        healing::look_again(&self.replica.store, id).await;
         let is_open = || self.replica.store.inventory.is_suspect(id) || self.replication.is_repairing(id);
         let is_over = || (!is_open() || self.replica.is_stopped()).then_some(());
         if timeout(RESTORE_WAIT, self.replica.changed.until(is_over)).await.is_err() {
             return Err("the registered content has not arrived yet; ask again later".to_owned());
         }
-        let settled = self.replica.store.healing.settle_engine_name(id, true).await;
+        let settled = healing::settle_engine_name(&self.replica.store, id, true).await;
         self.changed.borrow_mut().remove(&id);
         match settled.map_err(|error| error.to_string())? {
             EngineName::Settled => Ok(false),
@@ -80,7 +80,7 @@ impl Health {
         tracing::warn!(shard = %self.replica.id, segment = %id, path, chunks, "a segment is damaged; it is repaired");
         self.found(id, path, chunks);
         self.replica.changed.notify();
-        if let Err(error) = self.replica.store.healing.stage_damaged(id).await {
+        if let Err(error) = healing::stage_damaged(&self.replica.store, id).await {
             tracing::debug!(%error, segment = %id, "the sound chunks could not be staged; all are fetched");
         }
         let is_listed = self.replica.manifest().entry(&id).is_some();
@@ -101,7 +101,7 @@ impl Health {
                 self.replication.begin_checks(found).into_iter().take_while(|_| !self.replica.is_stopped())
             {
                 if self.replica.store.inventory.is_suspect(id)
-                    && self.replica.store.healing.is_settling(id).await
+                    && healing::is_settling(&self.replica.store, id).await
                 {
                     continue;
                 }
@@ -117,7 +117,7 @@ impl Health {
         if self.replication.is_repairing(id) {
             return;
         }
-        match self.replica.store.reconciler.recognise_suspect(id).await {
+        match recovery::recognise_suspect(&self.replica.store, id).await {
             Ok(true) => {
                 tracing::debug!(segment = %id, "the metadata of a file has changed, and not its content");
                 // An entry or a walk may have found the segment missing meanwhile, and has begun no fetch.
@@ -141,7 +141,7 @@ impl Health {
 
     /// Settles the name of an engine's file. Returns whether somebody has changed the file.
     pub(super) async fn settle_name(&self, entry: &Entry) -> bool {
-        match self.replica.store.healing.settle_engine_name(entry.id, false).await {
+        match healing::settle_engine_name(&self.replica.store, entry.id, false).await {
             Ok(EngineName::Changed(_)) => true,
             Ok(EngineName::Settled | EngineName::Restored) => false,
             Err(error) => {
@@ -156,7 +156,7 @@ impl Health {
         let Some(driver) = self.replication.driver() else { return };
         for id in self.replication.repairing() {
             if driver.with_plan(|plan| plan.is_unavailable(id))
-                && matches!(self.replica.store.reconciler.recognise_suspect(id).await, Ok(true))
+                && matches!(recovery::recognise_suspect(&self.replica.store, id).await, Ok(true))
             {
                 driver.forget(id);
                 self.replication.landed(id);

@@ -9,7 +9,7 @@ use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::state::health_rules::{ScrubSchedule, VERIFIED, VerifiedTimes};
 use crate::store::records::{read_start, replace};
-use crate::store::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
+use crate::store::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed, healing};
 use crate::uring::{Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
 /// Most that the record of the times may have in bytes.
@@ -154,7 +154,7 @@ impl Health {
             self.figures.borrow_mut().bytes += bytes as u64;
         };
         let began = seconds();
-        let found = self.replica.store.healing.scrub(id, pass).await;
+        let found = healing::scrub(&self.replica.store, id, pass).await;
         self.figures.borrow_mut().segments += u64::from(found.is_ok());
         self.unread.borrow_mut().remove(&id);
         match found {

@@ -9,7 +9,7 @@ use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::raft::Group;
 use crate::state::growing_rules::is_log_file;
 use crate::state::manifest::{Entry, State};
-use crate::store::segment::{ATTRIBUTES_LABEL, Scope, is_cut_file, is_put_file};
+use crate::store::segment::{ATTRIBUTES_LABEL, Scope, healing, is_cut_file, is_put_file};
 
 /// Number of log entries after which an adapter renews its custody. Each check reads the segments since then.
 const ENTRIES_MAX: u64 = 4096;
@@ -95,7 +95,7 @@ impl Replication {
     /// Brings back the removed files that are no longer in custody. Returns whether that has succeeded.
     pub(crate) async fn review_removed(&self) -> bool {
         let is_listed = |id| self.replica.manifest().entry(&id).is_some();
-        let reviewed = Box::pin(self.replica.store.healing.review_removed(is_listed)).await;
+        let reviewed = Box::pin(healing::review_removed(&self.replica.store, is_listed)).await;
         reviewed.inspect_err(|error| tracing::warn!(%error, "a removed file is not brought back yet")).is_ok()
     }
 

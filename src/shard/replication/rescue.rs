@@ -14,7 +14,7 @@ use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::{INLINE_FILE_BYTES_MAX, LOG_ROOM_INTERVAL};
 use crate::shard::replica::segment_want;
 use crate::state::manifest::Entry;
-use crate::store::segment::{DiskError, Past, SegmentVersion, TrashCause};
+use crate::store::segment::{DiskError, Past, SegmentVersion, TrashCause, reuse};
 use crate::uring::{Priority, sleep};
 
 /// Versions that get their pins at a time. They share their flushes.
@@ -130,7 +130,7 @@ impl Replication {
         if root_of(store.kernel(), content) == want.root {
             store.private_files.pin_content(SegmentVersion { id: want.id, root: want.root }, content).await?;
         } else if rescue.past.life().is_some() {
-            store.reuse.pin_from_content(&want).await?;
+            reuse::pin_from_content(&store, &want).await?;
         }
         Ok(())
     }

@@ -10,7 +10,9 @@ use crate::net::transport::Peer;
 use crate::raft::Group;
 use crate::shard::replica::segment_want;
 use crate::state::manifest::{Entry, State};
-use crate::store::segment::{ATTRIBUTES_LABEL, Attributes, DiskError, FolderModes, Want as SegmentWant};
+use crate::store::segment::{
+    ATTRIBUTES_LABEL, Attributes, DiskError, FolderModes, Want as SegmentWant, recovery,
+};
 use crate::uring::Priority;
 
 impl Replication {
@@ -43,7 +45,7 @@ impl Replication {
         let kept = kept();
         let listed = group.machine();
         let is_listed = move |id| kept.contains(&id) || listed.borrow().entry(&id).is_some();
-        self.replica.store.reconciler.settle_to(wanted, applied, is_listed).await.map(drop)
+        recovery::settle_to(&self.replica.store, wanted, applied, is_listed).await.map(drop)
     }
 
     /// Creates the driver of the fetches.

@@ -12,6 +12,7 @@ use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::net::transfer::{Announced, Driver, Sources, Trouble};
 use crate::shard::replica::segment_want;
 use crate::shard::types::absence::Absence;
+use crate::store::segment::recovery;
 use crate::uring::{Core, Priority};
 
 /// Time for which attempts have to fail before a segment is stuck. An origin may be about to pin its file.
@@ -194,8 +195,8 @@ impl Replication {
         }
         let is_taken = match self.replica.store.inventory.is_suspect(id) {
             true => {
-                self.replica.store.reconciler.recognise_suspect(id).await.unwrap_or(false)
-                    || self.replica.store.reconciler.recognise_beside_pin(&want).await.unwrap_or(false)
+                recovery::recognise_suspect(&self.replica.store, id).await.unwrap_or(false)
+                    || recovery::recognise_beside_pin(&self.replica.store, &want).await.unwrap_or(false)
             }
             false => self.replica.store.registration.pin(&want).await.is_ok(),
         };

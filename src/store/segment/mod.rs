@@ -1,7 +1,8 @@
 //! Immutable segment files of one shard on this disk. [`Store`] is the sum of the parts that keep them.
 //!
 //! Each part is one folder, with one type that owns its state. A part holds and calls only parts in earlier rows.
-//! `open` builds them. The other files of this folder have the types that all parts share.
+//! It holds the first five as one [`Base`]. `open` builds the parts. The other files of this folder have the types that
+//! all parts share.
 //!
 //! | folder | type | work |
 //! |---|---|---|
@@ -22,10 +23,15 @@
 //! | `landing` | [`Lander`] | gives files their final names, durably |
 //! | `registration` | [`Registration`] | digests and pins an engine's files |
 //! | `removal` | [`Removal`] | removes segments |
-//! | `reuse` | [`Reuse`] | stages segments from content that the node has |
-//! | `growing` | [`Growing`] | keeps the files that grow until they are sealed |
-//! | `healing` | [`Healing`] | scrubs segments, and prepares their repair |
-//! | `recovery` | [`Reconciler`] | compares the files with the records and the manifest |
+//!
+//! Four folders have no state. Their functions take the store, and no part calls them.
+//!
+//! | folder | work |
+//! |---|---|
+//! | `reuse` | stages segments from content that the node has |
+//! | `growing` | keeps the files that grow until they are sealed |
+//! | `healing` | scrubs segments, and prepares their repair |
+//! | `recovery` | compares the files with the records and the manifest |
 //!
 //! A segment is *held* if its file was verified and has a durable record in the inventory. A file becomes held in one
 //! of these ways:
@@ -35,14 +41,14 @@
 //!    [`Registration::pin`] records it once the registration is committed.
 //! 3. A checkpoint of an engine links or copies it. [`Registration::digest_taken`] hashes it, and
 //!    [`Registration::pin`] has it landed.
-//! 4. This node already holds the same content. [`Reuse::link_existing`] and [`Reuse::link_spare`] share that content
-//!    instead of fetching it. [`Reuse::stage_from_content`] does so after a copy or a rename in the manifest.
-//! 5. The stream of a put writes it into a [`Draft`], which [`Reuse::stage_from_content`] finds by its root.
+//! 4. This node already holds the same content. [`reuse::link_existing`] and [`reuse::link_spare`] share that content
+//!    instead of fetching it. [`reuse::stage_from_content`] does so after a copy or a rename in the manifest.
+//! 5. The stream of a put writes it into a [`Draft`], which [`reuse::stage_from_content`] finds by its root.
 //!
 //! [`Files::open_segment`] reads a held segment, and [`StagingArea::partial`] one that is still being staged.
 //! [`Removal::remove`] and [`Removal::quarantine`] end a segment.
 //!
-//! After a restart, [`Store::open`] checks every recorded file by inode, size and mtime. [`Reconciler::settle_to`] then
+//! After a restart, [`Store::open`] checks every recorded file by inode, size and mtime. [`recovery::settle_to`] then
 //! compares the result with the manifest. `recovery/` has the decision table for that.
 //!
 //! The module guarantees:
@@ -52,6 +58,7 @@
 //!
 //! The module opens no sockets, does not read the manifest, and accepts no file name that a peer chose.
 
+mod base;
 mod custody;
 mod digests;
 mod directory;
@@ -59,8 +66,8 @@ mod disk;
 mod disk_error;
 mod drafts;
 mod files;
-mod growing;
-mod healing;
+pub mod growing;
+pub mod healing;
 mod holes;
 mod hooks;
 mod inventory;
@@ -74,10 +81,10 @@ mod pins;
 mod private_files;
 mod private_names;
 mod quarantine;
-mod recovery;
+pub mod recovery;
 mod registration;
 mod removal;
-mod reuse;
+pub mod reuse;
 mod space;
 mod staging;
 mod step;
@@ -85,6 +92,7 @@ mod store;
 mod trash;
 mod want;
 
+pub use base::Base;
 pub use custody::Custody;
 pub(crate) use custody::state::Scope;
 pub use digests::Digests;
@@ -105,9 +113,7 @@ pub use files::Files;
 pub(crate) use files::place::VersionPlace;
 pub use files::reader::{ReadError, Reader};
 pub use files::version::VersionFile;
-pub use growing::Growing;
 pub use growing::grown::LandGrownError;
-pub use healing::Healing;
 pub use healing::engine_name::EngineName;
 pub use healing::scrub::{Health, Scrubbed};
 #[cfg(feature = "sim")]
@@ -138,7 +144,6 @@ pub use private_names::{SegmentVersion, captured_name};
 pub use quarantine::Quarantine;
 pub use quarantine::appends::quarantine_appends;
 pub use quarantine::state::Why;
-pub use recovery::Reconciler;
 pub use recovery::forget::forget;
 pub use recovery::reconcile::Reconciled;
 pub use recovery::start::Recovery;
@@ -148,7 +153,6 @@ pub use registration::inline::{Keeping, SmallFile};
 pub use registration::pin::{DigestError, Digested, PinError};
 pub use removal::Removal;
 pub use removal::remove::Gone;
-pub use reuse::Reuse;
 pub use reuse::share::{Shared, Sharing, Spare};
 pub use space::Space;
 pub use staging::StagingArea;

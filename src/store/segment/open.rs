@@ -7,6 +7,7 @@ use crate::base::ids::{Nanos, ShardId, UnixNanos};
 use crate::base::limits::STORE_LOCK_ATTEMPTS;
 use crate::uring::{Core, Dir, Errno, File, OpenOptions, sleep};
 
+use super::base::Base;
 use super::custody::Custody;
 use super::digests::Digests;
 use super::directory::Directory;
@@ -14,8 +15,6 @@ use super::disk::Disk;
 use super::disk_error::{DiskError, Doing, failed};
 use super::drafts::{DRAFTS_FOLDER, Drafts};
 use super::files::Files;
-use super::growing::Growing;
-use super::healing::Healing;
 use super::hooks::Hooks;
 #[cfg(feature = "sim")]
 use super::hooks::Sabotage;
@@ -27,11 +26,10 @@ use super::permissions::Permissions;
 use super::pins::Pins;
 use super::private_files::PrivateFiles;
 use super::quarantine::Quarantine;
-use super::recovery::Reconciler;
 use super::recovery::start::{Recovery, stranger};
+use super::recovery::{empty_checkpoints, find_pins, find_staged, look_at_records};
 use super::registration::Registration;
 use super::removal::Removal;
-use super::reuse::Reuse;
 use super::space::Space;
 use super::staging::StagingArea;
 use super::store::{Parts, Store};
@@ -125,15 +123,15 @@ impl LockedStore {
             store.directory.note_engine();
         }
         let mut recovery = Recovery { inventory_damage, ..Recovery::default() };
-        store.reconciler.find_staged(&mut recovery).await?;
+        find_staged(&store, &mut recovery).await?;
         if !has_many_pins {
-            store.reconciler.find_pins(&mut recovery).await?;
+            find_pins(&store, &mut recovery).await?;
         }
-        store.reconciler.empty_checkpoints(&mut recovery).await?;
+        empty_checkpoints(&store, &mut recovery).await?;
         let strangers = store.drafts.list_drafts().await?;
         recovery.strangers.extend(strangers.iter().map(|name| stranger(DRAFTS_FOLDER, name)));
         store.lander.settle_intents().await?;
-        store.reconciler.look_at_records(&mut recovery).await?;
+        look_at_records(&store, &mut recovery).await?;
         Ok((store, recovery))
     }
 }
@@ -155,124 +153,19 @@ fn assemble(
     let digests = Rc::new(Digests::new(&disk, digests));
     let trash = Rc::new(ShardTrash::new(&inventory, &digests, trash));
     let space = Rc::new(Space::new(&trash, staging.clone()));
-    let quarantine = Rc::new(Quarantine::new(&disk, &inventory, &directory, quarantine));
-    let pins = Rc::new(Pins::new(&disk, &inventory, &directory, &digests, &trash, pins));
-    let files = Rc::new(Files::new(&disk, &inventory, &permissions, &directory, &digests, &pins));
-    let custody = Rc::new(Custody::new(&disk, &inventory, &directory));
-    let private_files = Rc::new(PrivateFiles::new(&disk, &inventory, &space, &pins, checkpoints));
-    let staging = Rc::new(StagingArea::new(
-        &disk,
-        &inventory,
-        &permissions,
-        &directory,
-        &digests,
-        &trash,
-        &space,
-        staging,
-    ));
-    let drafts = Rc::new(Drafts::new(
-        &disk,
-        &inventory,
-        &permissions,
-        &digests,
-        &space,
-        &quarantine,
-        &pins,
-        &private_files,
-        &staging,
-    ));
-    let lander = Rc::new(Lander::new(
-        &disk,
-        &inventory,
-        &permissions,
-        &directory,
-        &digests,
-        &trash,
-        &space,
-        &quarantine,
-        &pins,
-        &files,
-        &custody,
-        &staging,
-    ));
-    let registration = Rc::new(Registration::new(
-        &disk,
-        &inventory,
-        &directory,
-        &digests,
-        &pins,
-        &custody,
-        &private_files,
-        &lander,
-    ));
-    let removal = Rc::new(Removal::new(
-        &disk,
-        &inventory,
-        &directory,
-        &digests,
-        &trash,
-        &quarantine,
-        &pins,
-        &custody,
-        &staging,
-        &lander,
-    ));
-    let reuse = Rc::new(Reuse::new(
-        &disk,
-        &inventory,
-        &permissions,
-        &directory,
-        &digests,
-        &pins,
-        &files,
-        &staging,
-        &drafts,
-        &lander,
-    ));
-    let growing = Rc::new(Growing::new(
-        &disk,
-        &inventory,
-        &directory,
-        &digests,
-        &trash,
-        &quarantine,
-        &staging,
-        &lander,
-    ));
-    let healing = Rc::new(Healing::new(
-        &disk,
-        &inventory,
-        &permissions,
-        &directory,
-        &digests,
-        &pins,
-        &files,
-        &custody,
-        &staging,
-        &lander,
-    ));
-    let reconciler = Rc::new(Reconciler::new(
-        &disk,
-        &inventory,
-        &permissions,
-        &directory,
-        &digests,
-        &space,
-        &quarantine,
-        &pins,
-        &files,
-        &custody,
-        &private_files,
-        &staging,
-        &lander,
-        &removal,
-    ));
+    let base = Rc::new(Base { disk, inventory, permissions, directory, digests });
+    let quarantine = Rc::new(Quarantine::new(&base, quarantine));
+    let pins = Rc::new(Pins::new(&base, &trash, pins));
+    let files = Rc::new(Files::new(&base, &pins));
+    let custody = Rc::new(Custody::new(&base));
+    let private_files = Rc::new(PrivateFiles::new(&base, &space, &pins, checkpoints));
+    let staging = Rc::new(StagingArea::new(&base, &trash, &space, staging));
+    let drafts = Rc::new(Drafts::new(&base, &space, &quarantine, &pins, &private_files, &staging));
+    let lander = Rc::new(Lander::new(&base, &trash, &space, &quarantine, &pins, &files, &custody, &staging));
+    let registration = Rc::new(Registration::new(&base, &pins, &custody, &private_files, &lander));
+    let removal = Rc::new(Removal::new(&base, &trash, &quarantine, &pins, &custody, &staging, &lander));
     Parts {
-        disk,
-        inventory,
-        permissions,
-        directory,
-        digests,
+        base,
         trash,
         space,
         quarantine,
@@ -285,10 +178,6 @@ fn assemble(
         lander,
         registration,
         removal,
-        reuse,
-        growing,
-        healing,
-        reconciler,
     }
 }
 

@@ -12,27 +12,19 @@ use std::rc::Rc;
 use crate::base::digest::Kernel;
 use crate::base::ids::{Digest, SegmentId};
 
+use super::base::Base;
 use super::custody::Custody;
-use super::digests::Digests;
-use super::directory::Directory;
 use super::directory::look::Folders;
-use super::disk::Disk;
 use super::disk_error::DiskError;
 use super::drafts::Drafts;
 use super::files::Files;
-use super::growing::Growing;
-use super::healing::Healing;
-use super::inventory::Inventory;
 use super::inventory::record::Record;
 use super::landing::Lander;
-use super::permissions::Permissions;
 use super::pins::Pins;
 use super::private_files::PrivateFiles;
 use super::quarantine::Quarantine;
-use super::recovery::Reconciler;
 use super::registration::Registration;
 use super::removal::Removal;
-use super::reuse::Reuse;
 use super::space::Space;
 use super::staging::StagingArea;
 use super::trash::ShardTrash;
@@ -43,16 +35,8 @@ pub struct Store(pub(super) Rc<Parts>);
 
 /// Parts of a store, from the lowest to the highest. Each one holds and calls only parts that stand before it.
 pub struct Parts {
-    /// Options, lock and private folder, and the calls that the file system may refuse.
-    pub disk: Rc<Disk>,
-    /// Records of the held segments.
-    pub inventory: Inventory,
-    /// Modes, times and owners of files.
-    pub permissions: Rc<Permissions>,
-    /// Folders of the segments, and the locks of their names.
-    pub directory: Rc<Directory>,
-    /// Hashing of files, and the stored digests.
-    pub digests: Rc<Digests>,
+    /// Five lowest parts. A caller names them like the others, as in `store.inventory`.
+    pub(super) base: Rc<Base>,
     /// Way of removed files into the node's trash.
     pub trash: Rc<ShardTrash>,
     /// Room for new data.
@@ -77,14 +61,6 @@ pub struct Parts {
     pub registration: Rc<Registration>,
     /// Removal of segments.
     pub removal: Rc<Removal>,
-    /// Staging from content that the node has already.
-    pub reuse: Rc<Reuse>,
-    /// Files that grow until they are sealed.
-    pub growing: Rc<Growing>,
-    /// Scrubs, and the preparation of repairs.
-    pub healing: Rc<Healing>,
-    /// Comparison of the files with the records and the manifest.
-    pub reconciler: Rc<Reconciler>,
 }
 
 impl Store {
@@ -166,6 +142,14 @@ impl Deref for Store {
 
     fn deref(&self) -> &Parts {
         &self.0
+    }
+}
+
+impl Deref for Parts {
+    type Target = Base;
+
+    fn deref(&self) -> &Base {
+        &self.base
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use ringway::broken::Broken;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Attributes, DiskError, Draft, Ownership, Store};
+use ringway::segment::{Attributes, DiskError, Draft, Ownership, Store, recovery, reuse};
 use ringway::uring::Errno;
 use ringway::{LogIndex, Nanos};
 use support::seeds::Seeds;
@@ -31,7 +31,7 @@ async fn stream(store: &Store, segment: &Segment) -> bool {
 }
 
 async fn lands_from_draft(store: &Store, segment: &Segment) -> bool {
-    match store.reuse.stage_from_content(&segment.want).await {
+    match reuse::stage_from_content(&store, &segment.want).await {
         Ok(Some(landing)) => landing.land().await.is_ok(),
         Ok(None) | Err(_) => false,
     }
@@ -74,7 +74,7 @@ fn outlasts(seed: u64, fault: Fault, step: u64) -> Option<bool> {
     assert!(recovery.strangers.is_empty(), "{recovery:?}");
     let ours = put.clone();
     let has_landed = sim.block_on(&core, async move {
-        store.reconciler.reconcile(vec![ours.want.clone()]).await.expect("the disk is sound");
+        recovery::reconcile(&store, vec![ours.want.clone()]).await.expect("the disk is sound");
         store.is_held(ours.want.id, ours.want.root) || lands_from_draft(&store, &ours).await
     });
     sim.power_cut_with(node, Loss::All);
@@ -204,7 +204,7 @@ fn objects_share_the_file_of_a_draft_only_if_neither_has_attributes() {
         assert!(stream(&store, &puts[0]).await && stream(&store, &puts[2]).await);
         let mut landings = Vec::new();
         for put in &puts {
-            landings.extend(store.reuse.stage_from_content(&put.want).await.expect("the disk is sound"));
+            landings.extend(reuse::stage_from_content(&store, &put.want).await.expect("the disk is sound"));
         }
         assert!(store.lander.land_all(landings).await.iter().all(Result::is_ok));
         let files = puts.map(|put| store.record(put.want.id).expect("it is held").identity);

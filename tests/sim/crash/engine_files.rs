@@ -4,7 +4,7 @@
 use ringway::digest::FlatHasher;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{
-    DigestError, Gone, LandError, Ownership, PinError, ReadError, RelativePath, Store, Want,
+    DigestError, Gone, LandError, Ownership, PinError, ReadError, RelativePath, Store, Want, recovery,
 };
 use ringway::uring::{Core, Dir, Errno, OpenOptions, Turn};
 use ringway::{Nanos, NodeId};
@@ -148,7 +148,7 @@ fn the_engines_names_are_never_renamed_or_unlinked() {
             "{refused:?}"
         );
         // The store drops its claim to the file, because it is not that segment, and leaves the file in place.
-        let done = store.reconciler.reconcile([theirs.want.clone()]).await.expect("sound");
+        let done = recovery::reconcile(&store, [theirs.want.clone()]).await.expect("sound");
         assert_eq!(done.quarantined, [id(9)]);
     });
     assert_eq!(sim.host(node).disk.file(&file).map(|bytes| bytes.len()), Some(5000));
@@ -160,7 +160,7 @@ fn an_origin_that_lost_a_file_gets_it_back_under_its_free_name() {
     let lost = segment(1, "x/a.seg", CHUNK_BYTES + 1);
     let expect = lost.clone();
     let store = sim.block_on(&core, async move {
-        let done = store.reconciler.reconcile([lost.want.clone()]).await.expect("sound");
+        let done = recovery::reconcile(&store, [lost.want.clone()]).await.expect("sound");
         assert_eq!(done.refetched, [id(1)], "what is wanted is missing, whoever made it");
         let landing = store.lander.begin(lost.want.clone(), lost.chunks.clone()).await.expect("missing");
         fill(&landing, &lost).await;
@@ -294,7 +294,7 @@ fn slow_a_registered_file_survives_a_power_cut_at_any_operation_of_its_registrat
         let (store, _) = open_as(&mut sim, &core, options(Ownership::Engine, 2));
         let want = made.want.clone();
         sim.block_on(&core, async move {
-            store.reconciler.reconcile([want.clone()]).await.expect("sound");
+            recovery::reconcile(&store, [want.clone()]).await.expect("sound");
             store.registration.pin(&want).await.expect("the file is there");
             store.pins.sweep_drafts().await;
             assert!(store.files.open_segment(id(1)).await.is_ok());
@@ -413,7 +413,7 @@ fn a_pin_that_cannot_be_read_at_a_start_does_not_count_and_is_kept() {
     assert_eq!(recovery.suspects, [id(1)]);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Read).path("pins/"));
     sim.block_on(&core, async move {
-        store.reconciler.reconcile([made.want.clone()]).await.expect("the rest of the disk is sound");
+        recovery::reconcile(&store, [made.want.clone()]).await.expect("the rest of the disk is sound");
         assert!(!store.is_held(id(1), made.want.root), "nobody has seen that it is sound");
         store.registration.pin(&made.want).await.expect("now it can be read");
         let reader = store.files.open_segment(id(1)).await.expect("held");

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Landing, Store};
+use ringway::segment::{Landing, Store, recovery};
 use ringway::uring::{Core, Errno};
 use ringway::{Nanos, NodeId};
 
@@ -139,7 +139,7 @@ fn cut_off(seed: u64, crash: Crash, nth: u64, comers: Comers, again: Option<u64>
 /// Opens the store, and lands the segment if it is missing.
 async fn settled(wanted: &Segment, boot: u8) {
     let (store, _) = Store::open(options(Ownership::Ours, boot)).await.expect("the disk is sound");
-    store.reconciler.reconcile([wanted.want.clone()]).await.expect("the disk is sound");
+    recovery::reconcile(&store, [wanted.want.clone()]).await.expect("the disk is sound");
     if !store.is_held(wanted.want.id, wanted.want.root) {
         land(&store, wanted).await;
     }

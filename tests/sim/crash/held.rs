@@ -4,6 +4,7 @@ use ringway::digest::chunk_digest;
 use ringway::limits::{CHUNK_BYTES, LANDINGS_MAX};
 use ringway::segment::{
     BeginError, Gone, Health, LandError, Landed, NotReady, Ownership, ReadError, Reader, Store, WriteError,
+    healing, recovery,
 };
 use ringway::uring::{Buffer, Core, Dir, Errno, Priority, yield_now};
 use ringway::{Digest, Nanos};
@@ -44,7 +45,7 @@ fn slow_segments_of_every_size_land_and_read_back() {
             land(&store, &segment).await;
             assert!(reads_as(&store, &segment).await, "{len} bytes");
             assert_eq!(store.files.chunk_list(segment.want.id).await.as_ref(), Ok(&segment.chunks));
-            assert_eq!(store.healing.verify(segment.want.id).await, Ok(Health::Sound));
+            assert_eq!(healing::verify(&store, segment.want.id).await, Ok(Health::Sound));
         }
         assert_eq!(store.inventory.held().count(), 10);
     });
@@ -322,12 +323,12 @@ fn rot_is_found_by_reading_again_and_named_by_its_chunk() {
     assert!(sim.host(node).disk.rot(&file, CHUNK_BYTES as u64 + 5, 0x10), "on the medium");
     sim.host(node).disk.evict();
     let health = sim.block_on(&core, async move {
-        let health = store.healing.verify(id(1)).await.expect("it can be read");
+        let health = healing::verify(&store, id(1)).await.expect("it can be read");
         let why = ringway::segment::Why::Content { expected: segment.want.root, found: segment.want.root };
         assert_eq!(store.removal.quarantine(id(1), why).await, Ok(Gone::File));
         assert!(!store.is_held(id(1), segment.want.root));
         land(&store, &segment).await;
-        assert_eq!(store.healing.verify(id(1)).await, Ok(Health::Sound));
+        assert_eq!(healing::verify(&store, id(1)).await, Ok(Health::Sound));
         health
     });
     assert!(matches!(&health, Health::Damaged { chunks, .. } if chunks == &[1]), "{health:?}");
@@ -445,7 +446,7 @@ fn a_planted_link_leads_no_segment_out_of_its_folder() {
         let refused = landing.land().await;
         assert!(matches!(refused, Err(LandError::Disk(_))), "{refused:?}");
         let fifo = segment(2, "fifo.seg", 10);
-        let found = store.reconciler.reconcile([fifo.want.clone()]).await.expect("sound");
+        let found = recovery::reconcile(&store, [fifo.want.clone()]).await.expect("sound");
         assert_eq!(found.refetched, [id(2)], "a FIFO is no segment");
     });
     assert!(sim.host(node).disk.paths("/data/elsewhere").is_empty());

@@ -1,6 +1,6 @@
 //! Tests that a file is not believed again because the page cache has the content that the disk has lost.
 
-use ringway::segment::{EngineName, Ownership, StoreOptions};
+use ringway::segment::{EngineName, Ownership, StoreOptions, healing, recovery};
 
 use crate::crash::engine_files::{planted, register};
 use crate::crash::held::reads_as;
@@ -25,7 +25,7 @@ fn a_file_under_the_engines_name_becomes_the_pin_only_if_the_disk_has_its_conten
             assert!(!is_rotten || disk.rot(&made.file(), 5, 4));
         }
         let ours = store.clone();
-        let name = sim.block_on(&core, async move { ours.healing.settle_engine_name(id(1), false).await });
+        let name = sim.block_on(&core, async move { healing::settle_engine_name(&ours, id(1), false).await });
         assert_eq!(matches!(name.expect("a sound disk"), EngineName::Changed(_)), is_rotten);
         assert_eq!(store.record(id(1)).expect("held").identity == pinned, is_rotten);
     }
@@ -44,8 +44,8 @@ fn a_store_without_direct_io_does_not_believe_a_damaged_file_again_from_the_page
         assert!(!is_rotten || sim.host(node).disk.rot(&first.file(), 5, 4));
         let is_believed = sim.block_on(&core, async move {
             assert!(reads_as(&store, &first).await, "the cache hides the damage");
-            store.healing.stage_damaged(id(1)).await.expect("nothing is copied");
-            store.reconciler.recognise_suspect(id(1)).await
+            healing::stage_damaged(&store, id(1)).await.expect("nothing is copied");
+            recovery::recognise_suspect(&store, id(1)).await
         });
         assert_eq!(is_believed, Ok(!is_rotten));
     }

@@ -4,7 +4,7 @@
 
 use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Edge, Gone, LandError, Ownership, Step, Want};
+use ringway::segment::{Edge, Gone, LandError, Ownership, Step, Want, recovery};
 use ringway::uring::Errno;
 
 use super::held::bytes;
@@ -33,7 +33,7 @@ fn a_file_registered_over_a_landed_one_still_belongs_to_the_engine_after_a_resta
         let (store, _) = open(&mut sim, &core, 1);
         let (again, want) = (store.clone(), new.want.clone());
         sim.block_on(&core, async move {
-            again.reconciler.reconcile([want.clone()]).await.expect("sound");
+            recovery::reconcile(&again, [want.clone()]).await.expect("sound");
             assert!(again.is_held(want.id, want.root));
             again.pins.sweep_drafts().await;
         });
@@ -66,7 +66,7 @@ fn a_file_that_took_its_name_back_from_a_late_version_survives_deletion_by_the_e
     let core = sim.core(node, 0);
     let (store, _) = open(&mut sim, &core, 1);
     sim.block_on(&core, async move {
-        store.reconciler.reconcile([new.want.clone()]).await.expect("sound");
+        recovery::reconcile(&store, [new.want.clone()]).await.expect("sound");
         assert_eq!(store.registration.pin(&new.want).await, Ok(()), "there is no other copy");
         let reader = store.files.open_segment(id(2)).await.expect("held");
         assert_eq!(bytes(&reader).await, *new.bytes);
@@ -106,7 +106,7 @@ fn a_removal_keeps_a_newer_version_that_landed_without_a_record() {
             let core = sim.core(node, 0);
             let (store, _) = open(&mut sim, &core, 1);
             sim.block_on(&core, async move {
-                drop(store.reconciler.reconcile([old.want.clone()]).await.expect("sound"))
+                drop(recovery::reconcile(&store, [old.want.clone()]).await.expect("sound"))
             });
         }
         assert_eq!(sim.host(node).disk.file(&new.file()).as_ref(), Some(&*new.bytes), "{is_restarted}");
@@ -240,7 +240,7 @@ fn a_copy_that_was_put_in_a_files_place_is_made_durable_before_it_counts() {
     assert_eq!(recovery.suspects, [id(1)]);
     sim.block_on(&core, async move {
         // The log has not been replayed up to the segment's entry yet.
-        store.reconciler.reconcile([]).await.expect("sound");
+        recovery::reconcile(&store, []).await.expect("sound");
         assert!(store.is_held(id(1), made.want.root));
     });
     assert_eq!(sim.hits(node, synced), 2, "its data and its folder");
@@ -263,7 +263,7 @@ fn a_lost_record_that_cannot_be_dropped_yet_stays() {
         let core = sim.core(node, 0);
         let (store, recovery) = open(&mut sim, &core, 1);
         assert_eq!(recovery.suspects, [id(1)]);
-        let done = sim.block_on(&core, async move { store.reconciler.reconcile([]).await.expect("sound") });
+        let done = sim.block_on(&core, async move { recovery::reconcile(&store, []).await.expect("sound") });
         assert_eq!(done.discarded.len() as u64, 1 - refusals);
         drop(core);
         sim.kill(node);

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use ringway::Nanos;
 use ringway::broken::{self, Broken};
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{DigestError, Gone, Ownership, PinError, Store, Want};
+use ringway::segment::{DigestError, Gone, Ownership, PinError, Store, Want, recovery};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -28,7 +28,7 @@ fn a_pin_that_goes_over_to_another_segment_of_the_same_content_does_so_durably()
         let again = Want { id: id(2), ..made.want.clone() };
         let want = again.clone();
         sim.block_on(&core, async move {
-            let done = store.reconciler.reconcile([want.clone()]).await.expect("sound");
+            let done = recovery::reconcile(&store, [want.clone()]).await.expect("sound");
             assert_eq!(done.adopted, [id(2)]);
             assert!(store.is_held(id(2), want.root));
         });
@@ -137,7 +137,7 @@ fn pins_are_listed_once_at_a_start_however_many_files_are_damaged() {
     let done = sim.block_on(&core, async move {
         let wants = (1..).zip(&names).map(|(index, name)| segment(index, name, 5000).want);
         let wants: Vec<Want> = wants.chain([older.want.clone()]).collect();
-        ours.reconciler.reconcile(wants).await.expect("sound")
+        recovery::reconcile(&ours, wants).await.expect("sound")
     });
     assert_eq!(done.quarantined.len(), damaged + 1);
     assert_eq!(sim.hits(node, lists), 1);

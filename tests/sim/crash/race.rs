@@ -3,7 +3,7 @@
 
 use futures_util::future::join;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Gone, LandError, Landed, Ownership, ReadError, Why};
+use ringway::segment::{Gone, LandError, Landed, Ownership, ReadError, Why, recovery};
 use ringway::uring::{Errno, sleep};
 use ringway::{Digest, Nanos, NodeId};
 use support::seeds::Seeds;
@@ -200,7 +200,7 @@ fn leftovers_of_an_interrupted_exchange_are_set_aside_at_the_next_start() {
         let (store, _) = open(&mut sim, &core, 2);
         let (ours, wanted) = (store.clone(), new.clone());
         sim.block_on(&core, async move {
-            ours.reconciler.reconcile([wanted.want.clone()]).await.expect("sound");
+            recovery::reconcile(&ours, [wanted.want.clone()]).await.expect("sound");
             if !ours.is_held(wanted.want.id, wanted.want.root) {
                 land(&ours, &wanted).await; // the power cut has undone the exchange
             }

@@ -1,7 +1,7 @@
 //! Tests restarts with unexpected files on the disk. They cover every row of the recovery table.
 
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Ownership, Reconciled, RelativePath};
+use ringway::segment::{Ownership, Reconciled, RelativePath, recovery};
 use ringway::uring::{Dir, OpenOptions};
 use support::seeds::Seeds;
 
@@ -109,7 +109,7 @@ fn slow_every_combination_of_name_staged_and_record_is_settled_as_the_table_says
         let want = this.want.clone();
         let ours = store.clone();
         let done =
-            sim.block_on(&core, async move { ours.reconciler.reconcile([want]).await.expect("sound") });
+            sim.block_on(&core, async move { recovery::reconcile(&ours, [want]).await.expect("sound") });
         let (found, set_aside) = list(&done);
         assert_eq!((found.as_str(), set_aside), expected(name, part), "{name:?} {part:?}: {done:?}");
         let aside = sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine"));
@@ -167,7 +167,7 @@ fn a_file_that_the_manifest_lacks_is_never_removed_from_its_name() {
     let (core, store, recovery) = reopened(&mut sim, node, store);
     assert_eq!((recovery.held, recovery.suspects.as_slice(), recovery.staged.len()), (1, &[id(2)][..], 1));
     let ours = store.clone();
-    let done = sim.block_on(&core, async move { ours.reconciler.reconcile([]).await.expect("sound") });
+    let done = sim.block_on(&core, async move { recovery::reconcile(&ours, []).await.expect("sound") });
     assert_eq!(done.discarded, [id(2), id(3)]);
     assert_eq!(
         store.inventory.held().map(|held| held.id).collect::<Vec<_>>(),
@@ -209,7 +209,8 @@ fn a_torn_or_lost_inventory_costs_hashing_and_no_fetch() {
         assert_eq!(recovery.held == 20, damage == "torn", "{damage}: {}", recovery.held);
         let wants: Vec<_> = segments.iter().map(|segment| segment.want.clone()).collect();
         let ours = store.clone();
-        let done = sim.block_on(&core, async move { ours.reconciler.reconcile(wants).await.expect("sound") });
+        let done =
+            sim.block_on(&core, async move { recovery::reconcile(&ours, wants).await.expect("sound") });
         assert_eq!((done.adopted.len(), done.refetched.len()), (20, 0), "{damage}");
         assert_eq!(store.inventory.held().count(), 20);
         let (_, _, recovery) = reopened(&mut sim, node, store);
@@ -231,7 +232,7 @@ fn a_replica_that_lost_its_private_folder_hashes_and_adopts_its_files() {
     let (store, recovery) = open_as(&mut sim, &core, options(Ownership::Ours, 1));
     assert_eq!(recovery.held, 0);
     sim.block_on(&core, async move {
-        let done = store.reconciler.reconcile([segment.want.clone()]).await.expect("sound");
+        let done = recovery::reconcile(&store, [segment.want.clone()]).await.expect("sound");
         assert_eq!(done.adopted, [id(1)]);
         assert_eq!(store.files.chunk_list(id(1)).await, Ok(segment.chunks));
     });
@@ -253,7 +254,7 @@ fn an_unreadable_file_is_set_aside_and_fetched_and_stops_nothing() {
     let (core, store, _) = reopened(&mut sim, node, store);
     let wants = [bad.want.clone(), good.want.clone()];
     let done =
-        sim.block_on(&core, async move { store.reconciler.reconcile(wants).await.expect("it goes on") });
+        sim.block_on(&core, async move { recovery::reconcile(&store, wants).await.expect("it goes on") });
     assert_eq!((done.adopted, done.quarantined, done.refetched), (vec![id(2)], vec![id(1)], vec![id(1)]));
 }
 
@@ -316,7 +317,7 @@ fn an_adopted_file_is_durable_before_it_counts() {
             let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
             let file = root.open("a.seg", options).await.expect("a name is free");
             file.write_at(theirs.chunk(0), 0..5000, 0).await.0.expect("room");
-            store.reconciler.reconcile([theirs.want.clone()]).await.expect("sound");
+            recovery::reconcile(&store, [theirs.want.clone()]).await.expect("sound");
             assert!(store.is_held(id(1), theirs.want.root));
         });
         sim.power_cut_with(node, Loss::All);

@@ -3,7 +3,7 @@
 
 use futures_util::future::join;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Gone, Ownership, Store, StoreOptions};
+use ringway::segment::{Gone, Ownership, Store, StoreOptions, growing, recovery};
 use ringway::uring::{Dir, Errno};
 use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
@@ -65,7 +65,7 @@ fn cut_off_removal(nth: u64, is_recorded: bool) -> Option<bool> {
         let core = sim.core(node, 0);
         held = sim.block_on(&core, async move {
             let (store, _) = Store::open(options(Ownership::Ours, 1)).await.expect("the disk is sound");
-            store.reconciler.reconcile([]).await.expect("the disk is sound");
+            recovery::reconcile(&store, []).await.expect("the disk is sound");
             store.inventory.held().map(|held| held.id).collect()
         });
         drop(core);
@@ -155,7 +155,7 @@ fn left_by_a_kill(nth: u64, is_object: bool) -> Option<Vec<String>> {
         let options = StoreOptions { may_have_engine: is_object, ..options(Ownership::Ours, 1) };
         let (store, _) = Store::open(options).await.expect("the disk is sound");
         // A node that gives a shard up still has the object in its manifest.
-        store.reconciler.reconcile(is_object.then_some(want)).await.expect("the disk is sound");
+        recovery::reconcile(&store, is_object.then_some(want)).await.expect("the disk is sound");
         if is_object {
             store.removal.disown_object(id(1), "x/y/a.seg");
         }
@@ -242,7 +242,7 @@ fn a_growing_file_opens_while_the_last_segment_of_its_folder_goes() {
     let path = growing.want.path.clone();
     let ended = sim.block_on(&core, async move {
         let (opened, removed) =
-            join(store.growing.open_growing(&path, true), store.removal.remove(id(1))).await;
+            join(growing::open_growing(&store, &path, true), store.removal.remove(id(1))).await;
         (opened.map(drop), removed)
     });
     assert_eq!(ended, (Ok(()), Ok(Gone::File)));

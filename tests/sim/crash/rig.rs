@@ -8,7 +8,7 @@ use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{
     Landed, Landing, LinkError, Ownership, Recovery, RelativePath, Sabotage, SegmentVersion, Shared, Sharing,
-    Store, StoreOptions, Want,
+    Store, StoreOptions, Want, recovery, reuse,
 };
 use ringway::uring::{Buffer, Core, Errno, WriteScheduler};
 use ringway::{LogIndex, NodeId, SegmentId};
@@ -217,7 +217,7 @@ async fn linked(store: &Store, segment: Segment, ledger: &SharedLedger) {
 
 /// Shares content that the store has, and lands it under a new name.
 pub async fn link(store: &Store, want: &Want) -> Result<Option<(Landed, Option<Shared>)>, LinkError> {
-    match store.reuse.link_existing(want).await? {
+    match reuse::link_existing(&store, want).await? {
         None => Ok(None),
         Some(Sharing::Renamed(landed)) => Ok(Some((landed, None))),
         Some(Sharing::Staged(landing, shared)) => {
@@ -264,7 +264,7 @@ pub async fn recover(options: StoreOptions, ledger: SharedLedger, sabotage: Sabo
     let (store, _) = Store::open_sabotaged(options, sabotage).await.expect("the disk is sound");
     let wanted: Vec<Segment> = ledger.borrow().wanted.values().cloned().collect();
     let wants: Vec<Want> = wanted.iter().map(|segment| segment.want.clone()).collect();
-    store.reconciler.reconcile(wants).await.expect("the disk is sound");
+    recovery::reconcile(&store, wants).await.expect("the disk is sound");
     let mut recovered = Recovered::default();
     for segment in &wanted {
         if store.is_held(segment.want.id, segment.want.root) {

@@ -2,7 +2,7 @@
 
 use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Gone, LinkError, Ownership, ReadError, Shared};
+use ringway::segment::{Gone, LinkError, Ownership, ReadError, Shared, healing, reuse};
 use ringway::uring::Priority;
 
 use crate::crash::held::reads_as;
@@ -152,13 +152,13 @@ fn damage_beneath_the_page_cache_is_not_shared_and_repairs_nothing() {
             false => assert!(sim.host(node).disk.rot(&first.file(), 5, 4)),
         }
         let (ours, wanted) = (store.clone(), second.want.clone());
-        let spare = store.reuse.spare(first.want.root, first.want.len).expect("held");
+        let spare = reuse::spare(&store, first.want.root, first.want.len).expect("held");
         let refused = sim.block_on(&core, async move {
             assert!(reads_as(&ours, &first).await, "the cache hides the damage");
             if is_repair {
-                ours.healing.stage_damaged(wanted.id).await.expect("nothing is copied");
+                healing::stage_damaged(&ours, wanted.id).await.expect("nothing is copied");
             }
-            [ours.reuse.link_spare(&wanted, &spare).await.map(drop), link(&ours, &wanted).await.map(drop)]
+            [reuse::link_spare(&ours, &wanted, &spare).await.map(drop), link(&ours, &wanted).await.map(drop)]
         });
         for refused in refused {
             assert!(matches!(refused, Err(LinkError::Read(_))), "{is_unreadable} {is_repair}: {refused:?}");

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{BeginError, Edge, Gone, LandError, Sabotage, Step, Store, Verdict, Want};
+use ringway::segment::{BeginError, Edge, Gone, LandError, Sabotage, Step, Store, Verdict, Want, recovery};
 use ringway::uring::{Errno, Priority, timeout};
 use support::seeds::{Seeds, search};
 
@@ -57,7 +57,7 @@ fn strays(seed: u64, sabotage: Sabotage, nth: usize, how: How) -> (Vec<String>, 
     let wanted: Vec<Segment> = ledger.wanted.values().filter(is_kept).cloned().collect();
     let (ours, wants) = (store.clone(), wanted.clone());
     sim.block_on(&core, async move {
-        ours.reconciler.reconcile(wants.iter().map(|segment| segment.want.clone())).await.expect("sound");
+        recovery::reconcile(&ours, wants.iter().map(|segment| segment.want.clone())).await.expect("sound");
         remove_surplus(&ours, &wants).await;
     });
     let host = sim.host(node);
@@ -192,7 +192,7 @@ fn an_unfinished_intent_claims_no_foreign_file() {
             assert!(store.inventory.unfinished().is_empty(), "no word of it is left");
             let ours = store.clone();
             let gone = sim.block_on(&core, async move {
-                ours.reconciler.reconcile([]).await.expect("sound");
+                recovery::reconcile(&ours, []).await.expect("sound");
                 remove_surplus(&ours, &[]).await;
                 ours.removal.remove(id(1)).await
             });
@@ -315,7 +315,7 @@ fn slow_a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_
             let full = landing.land().await;
             assert!(matches!(full, Err(LandError::DiskFull(_))), "{full:?}");
             assert!(!ours.is_held(wanted.want.id, wanted.want.root));
-            ours.reconciler.reconcile([]).await.expect("sound");
+            recovery::reconcile(&ours, []).await.expect("sound");
             let full = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.err();
             assert!(full.as_ref().is_some_and(BeginError::is_disk_full), "{full:?}");
             let held = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.err();
@@ -378,7 +378,7 @@ fn a_landing_without_its_record_is_not_completed_with_a_foreign_file_or_over_a_n
             if !is_replaced {
                 // A later entry wants the same content. The store uses the existing file for it.
                 let later = Want { id: id(3), ..wanted.want.clone() };
-                ours.reconciler.reconcile([later.clone()]).await.expect("sound");
+                recovery::reconcile(&ours, [later.clone()]).await.expect("sound");
                 assert!(ours.is_held(later.id, later.root));
             }
         });
@@ -406,7 +406,7 @@ fn a_foreign_file_with_equal_content_does_not_match_an_intent() {
     let (store, recovery) = open(&mut sim, &core, 1);
     assert_eq!((recovery.held, store.inventory.unfinished()), (0, vec![]));
     sim.block_on(&core, async move {
-        store.reconciler.reconcile([]).await.expect("sound");
+        recovery::reconcile(&store, []).await.expect("sound");
         assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Unknown));
     });
     assert_eq!(sim.host(node).disk.absolute(segment.file().as_bytes()), Ok(theirs));

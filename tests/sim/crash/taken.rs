@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{DigestError, Ownership, PinError, Store, captured_name};
+use ringway::segment::{DigestError, Ownership, PinError, Store, captured_name, recovery};
 use ringway::uring::Errno;
 use ringway::{LogIndex, Nanos, NodeId};
 
@@ -31,7 +31,7 @@ async fn start(store: &Store, made: &Segment, is_listed: bool) {
     let is_wanted = is_listed && store.inventory.id_at(&want.path).is_some();
     let wanted = is_wanted.then(|| want.clone());
     let listed = |one| is_listed && one == want.id;
-    store.reconciler.settle_to(wanted, LogIndex(u64::MAX), listed).await.expect("sound");
+    recovery::settle_to(&store, wanted, LogIndex(u64::MAX), listed).await.expect("sound");
     if is_listed {
         store.registration.pin(want).await.expect("the draft is there");
     }
@@ -200,7 +200,7 @@ fn a_hidden_file_goes_with_its_segment_although_it_has_changed() {
                 (core, store, _) = reopened(&mut sim, node, store);
             }
             sim.block_on(&core, async move {
-                store.reconciler.reconcile([]).await.expect("sound");
+                recovery::reconcile(&store, []).await.expect("sound");
                 store.removal.remove(id(1)).await.expect("sound");
             });
             assert_eq!(sim.host(node).disk.file(&made.file()), None, "{folder}, {restarts}");

@@ -20,7 +20,7 @@ use crate::base::log_target;
 use crate::flows::directory::entry::{Entries, Entry, ROOT, attributes_of, folders_above};
 use crate::flows::pull::fetch::Files;
 use crate::flows::pull::report::PullError;
-use crate::store::segment::{Attributes, RelativePath, Store};
+use crate::store::segment::{Attributes, RelativePath, Store, recovery};
 use crate::uring::yield_now;
 
 /// Permissions of a folder in which the pull changes names.
@@ -159,7 +159,7 @@ impl Tree {
             }
         }
         let stale = std::mem::take(&mut self.stale_files);
-        for (path, error) in self.store.reconciler.change_attributes(stale.into_values().collect()).await {
+        for (path, error) in recovery::change_attributes(&self.store, stale.into_values().collect()).await {
             self.check::<()>(path.as_str(), Err(error.errno.into())).await;
         }
     }

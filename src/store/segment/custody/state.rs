@@ -12,12 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::base::ids::{LogIndex, NodeId, SegmentId};
-use crate::store::segment::directory::Directory;
+use crate::store::segment::base::Base;
 use crate::store::segment::directory::look::Folders;
-use crate::store::segment::disk::Disk;
 use crate::store::segment::disk::bytes::{read_all, write_file};
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::inventory::record::Record;
 use crate::store::segment::locks::Locks;
 use crate::store::segment::path::parent_folder;
@@ -41,9 +39,7 @@ type Covered = Box<dyn Fn(&Scope, &mut Vec<SegmentId>)>;
 
 /// Knowledge of which free names are an engine's deletions.
 pub struct Custody {
-    disk: Rc<Disk>,
-    inventory: Inventory,
-    directory: Rc<Directory>,
+    base: Rc<Base>,
     scope: RefCell<Option<Scope>>,
     covered: OnceCell<Covered>,
     /// Lock of the file.
@@ -56,15 +52,9 @@ pub struct Custody {
 }
 
 impl Custody {
-    pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        directory: &Rc<Directory>,
-    ) -> Self {
+    pub(in crate::store::segment) fn new(base: &Rc<Base>) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            directory: Rc::clone(directory),
+            base: Rc::clone(base),
             scope: RefCell::default(),
             covered: OnceCell::default(),
             changing: Locks::default(),
@@ -77,7 +67,7 @@ impl Custody {
 
     /// Reads the custody of an earlier process, before any file lands. Ends it unless `goes_on` holds.
     pub(crate) async fn load_custody(&self, goes_on: bool) -> Result<(), DiskError> {
-        let read = match self.disk.private.open(FILE, OpenOptions::default()).await {
+        let read = match self.base.disk.private.open(FILE, OpenOptions::default()).await {
             Err(Errno::NOT_FOUND) => return Ok(()),
             Err(errno) => Err(failed(Doing::Open, FILE)(errno)),
             Ok(file) => read_all(&file, FILE).await,
@@ -93,7 +83,7 @@ impl Custody {
         };
         *self.scope.borrow_mut() = Some(scope.clone());
         // A file that lands later would vouch for a folder that was emptied.
-        self.detect_free_names(&scope, self.inventory.suspects()).await?;
+        self.detect_free_names(&scope, self.base.inventory.suspects()).await?;
         self.is_inherited.set(self.scope().is_some());
         Ok(())
     }
@@ -108,8 +98,8 @@ impl Custody {
         let _alone = self.changing.lock(()).await;
         self.scope.take();
         let text = encode(&scope, &self.directory_mark().await?);
-        write_file(&self.disk.private, FILE, text.as_bytes()).await?;
-        self.disk.private.sync().await.map_err(failed(Doing::SyncFolder, FILE))?;
+        write_file(&self.base.disk.private, FILE, text.as_bytes()).await?;
+        self.base.disk.private.sync().await.map_err(failed(Doing::SyncFolder, FILE))?;
         *self.scope.borrow_mut() = Some(scope);
         Ok(())
     }
@@ -188,9 +178,10 @@ impl Custody {
         let mut free = BTreeSet::new();
         let mut folders = BTreeSet::new();
         for id in ids {
-            let path = self.inventory.table().known(id).map(|(record, _)| record.path.clone());
+            let path = self.base.inventory.table().known(id).map(|(record, _)| record.path.clone());
             let Some(path) = path else { continue };
-            let found = async { self.directory.folder_of(&path).await?.stat_name(path.name()).await }.await;
+            let found =
+                async { self.base.directory.folder_of(&path).await?.stat_name(path.name()).await }.await;
             if matches!(found, Err(Errno::NOT_FOUND)) {
                 free.insert(id);
                 folders.insert(path.folder().to_owned());
@@ -208,14 +199,16 @@ impl Custody {
     /// Returns whether a recorded file is below a folder, or below the nearest one that exists.
     async fn shows_recorded_file(&self, mut folder: &str) -> bool {
         while !folder.is_empty()
-            && matches!(self.directory.segments().open_dir(folder).await, Err(Errno::NOT_FOUND))
+            && matches!(self.base.directory.segments().open_dir(folder).await, Err(Errno::NOT_FOUND))
         {
             folder = parent_folder(folder);
         }
-        let records = Vec::from_iter(self.inventory.table().held_below(folder).take(WITNESSES_MAX).cloned());
+        let records =
+            Vec::from_iter(self.base.inventory.table().held_below(folder).take(WITNESSES_MAX).cloned());
         let open = Folders::default();
         for record in records {
             if self
+                .base
                 .directory
                 .look_at_path(&record.path, &open)
                 .await
@@ -228,18 +221,19 @@ impl Custody {
     }
 
     async fn remove_custody(&self) -> Result<(), DiskError> {
-        self.disk.private.remove(FILE).await.map_err(failed(Doing::Unlink, FILE))?;
-        self.disk.private.sync().await.map_err(failed(Doing::SyncFolder, FILE))
+        self.base.disk.private.remove(FILE).await.map_err(failed(Doing::Unlink, FILE))?;
+        self.base.disk.private.sync().await.map_err(failed(Doing::SyncFolder, FILE))
     }
 
     /// Returns the inode of the directory and the time of its creation. A new directory may get the old inode.
     async fn directory_mark(&self) -> Result<String, DiskError> {
         let stat = self
+            .base
             .directory
             .segments()
             .stat()
             .await
-            .map_err(failed(Doing::Stat, &self.disk.options.segments_root))?;
+            .map_err(failed(Doing::Stat, &self.base.disk.options.segments_root))?;
         Ok(format!("{}-{}", stat.inode, stat.born.map_or(0, |born| born.0)))
     }
 

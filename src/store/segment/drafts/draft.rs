@@ -146,7 +146,7 @@ impl Draft {
 
     /// Returns what another core needs to write to the file.
     pub(crate) fn place(&self) -> DraftPlace {
-        let folder = format!("{}/{PRIVATE_FOLDER}/{DRAFTS_FOLDER}", self.drafts.disk.options.private);
+        let folder = format!("{}/{PRIVATE_FOLDER}/{DRAFTS_FOLDER}", self.drafts.base.disk.options.private);
         DraftPlace { folder, name: self.name.to_string(), is_direct: self.is_direct }
     }
 
@@ -178,7 +178,7 @@ impl Draft {
             true => self.grant(Room::of_bytes(span as u64)).await.map_err(failed)?,
             false => None,
         };
-        let _permit = self.drafts.disk.options.scheduler.bulk(part.len()).await;
+        let _permit = self.drafts.base.disk.options.scheduler.bulk(part.len()).await;
         write(open, part).await.map_err(failed)?;
         self.unwritten.borrow_mut().remove(&offset);
         self.note_progress();
@@ -340,13 +340,13 @@ impl Draft {
 
     async fn create(&self, dir: &Dir) -> Result<File, Errno> {
         let name = self.name.to_string();
-        let is_direct = self.drafts.disk.goes_direct(self.expected_bytes.unwrap_or(u64::MAX));
+        let is_direct = self.drafts.base.disk.goes_direct(self.expected_bytes.unwrap_or(u64::MAX));
         let small = self.expected_bytes.filter(|bytes| is_direct && *bytes <= CHUNK_BYTES as u64);
         let room = small.unwrap_or(0).next_multiple_of(IO_ALIGNMENT as u64);
         let _room = self.grant(Room::of_file(room)).await?;
         if is_direct {
             match dir.create(&name, true, room).await {
-                Err(Errno::INVALID) => self.drafts.disk.note_direct_refused(),
+                Err(Errno::INVALID) => self.drafts.base.disk.note_direct_refused(),
                 created => return created.inspect(|_| self.allocated.set(room)),
             }
         }

@@ -42,7 +42,7 @@ impl Drafts {
         let whole = self.whole_draft(root)?;
         let file = self.open_whole(&whole).await?;
         let (read, chunk) = file.read(index, Buffer::scratch(file.span(index))).await;
-        if read.is_ok() && whole.chunks.check(self.disk.kernel(), index, chunk.filled()).is_ok() {
+        if read.is_ok() && whole.chunks.check(self.base.disk.kernel(), index, chunk.filled()).is_ok() {
             return Some(chunk);
         }
         self.doubt_draft(&whole);
@@ -108,7 +108,8 @@ impl Drafts {
 
     /// Opens a draft of this length for reading.
     pub(super) async fn open_streamed(&self, name: DraftName, bytes: u64) -> Result<File, DiskError> {
-        let opened = async { self.disk.open_to_read(&self.dir()?, &name.to_string(), bytes, true).await };
+        let opened =
+            async { self.base.disk.open_to_read(&self.dir()?, &name.to_string(), bytes, true).await };
         opened.await.map(|(file, _)| file).map_err(self.failed_draft(Doing::Open, name))
     }
 
@@ -148,7 +149,7 @@ impl Drafts {
                 let is_flushed =
                     broken::is(Broken::FoundDraftUnflushed) || file.0.sync_segment().await.is_ok();
                 let identity = identity_of(&file.0, &path).await?;
-                let tree = self.digests.tree(&file, &path, identity.bytes).await?;
+                let tree = self.base.digests.tree(&file, &path, identity.bytes).await?;
                 let root = tree.root;
                 let whole = |chunks| Phase::Whole(Rc::new(Whole { name, chunks, identity, is_flushed }));
                 ChunkList::from(tree).verify(root).map_or(Phase::Void, whole)

@@ -10,15 +10,12 @@ use futures_util::stream::{self, StreamExt};
 use crate::base::ids::{Digest, Nanos};
 use crate::base::limits::STORE_OPERATIONS_MAX;
 use crate::base::log_target;
-use crate::store::segment::digests::Digests;
-use crate::store::segment::disk::Disk;
+use crate::store::segment::base::Base;
 use crate::store::segment::disk::folder_sync::FolderSync;
 use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::locks::Locks;
 use crate::store::segment::path::PRIVATE_FOLDER;
-use crate::store::segment::permissions::Permissions;
 use crate::store::segment::pins::Pins;
 use crate::store::segment::private_files::PrivateFiles;
 use crate::store::segment::quarantine::Quarantine;
@@ -40,10 +37,7 @@ type HasUploads = Box<dyn Fn(Nanos) -> LocalBoxFuture<'static, bool>>;
 
 /// Drafts of streamed puts.
 pub struct Drafts {
-    pub(super) disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) permissions: Rc<Permissions>,
-    pub(super) digests: Rc<Digests>,
+    pub(super) base: Rc<Base>,
     pub(super) space: Rc<Space>,
     quarantine: Rc<Quarantine>,
     pub(super) pins: Rc<Pins>,
@@ -67,12 +61,8 @@ pub struct Drafts {
 }
 
 impl Drafts {
-    #[expect(clippy::too_many_arguments, reason = "each argument is a lower part that this one calls")]
     pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        permissions: &Rc<Permissions>,
-        digests: &Rc<Digests>,
+        base: &Rc<Base>,
         space: &Rc<Space>,
         quarantine: &Rc<Quarantine>,
         pins: &Rc<Pins>,
@@ -80,10 +70,7 @@ impl Drafts {
         staging: &Rc<StagingArea>,
     ) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            permissions: Rc::clone(permissions),
-            digests: Rc::clone(digests),
+            base: Rc::clone(base),
             space: Rc::clone(space),
             quarantine: Rc::clone(quarantine),
             pins: Rc::clone(pins),
@@ -199,7 +186,7 @@ impl Drafts {
 
     /// Notes the drafts of earlier processes. Returns the names that Ringway did not choose.
     pub(in crate::store::segment) async fn list_drafts(&self) -> Result<Vec<Vec<u8>>, DiskError> {
-        let Some(dir) = open_drafts(&self.disk.private).await? else { return Ok(Vec::new()) };
+        let Some(dir) = open_drafts(&self.base.disk.private).await? else { return Ok(Vec::new()) };
         let mut strangers = Vec::new();
         for found in dir.list().await.map_err(failed(Doing::List, DRAFTS_FOLDER))? {
             let Some(name) = DraftName::parse(&found.bytes) else {
@@ -225,8 +212,8 @@ impl Drafts {
         if let Some(open) = self.open.borrow().clone() {
             return Ok(open);
         }
-        let dir = self.disk.private.make_dir(DRAFTS_FOLDER).await?;
-        self.disk.private.sync().await?;
+        let dir = self.base.disk.private.make_dir(DRAFTS_FOLDER).await?;
+        self.base.disk.private.sync().await?;
         Ok(self.open.borrow_mut().insert((dir.clone(), FolderSync::new(dir))).clone())
     }
 
@@ -260,7 +247,7 @@ impl Drafts {
     }
 
     pub(super) fn draft_path(&self, name: DraftName) -> String {
-        format!("{}/{PRIVATE_FOLDER}/{DRAFTS_FOLDER}/{name}", self.disk.options.private)
+        format!("{}/{PRIVATE_FOLDER}/{DRAFTS_FOLDER}/{name}", self.base.disk.options.private)
     }
 
     /// Moves a draft to the quarantine, unless its file has another name.

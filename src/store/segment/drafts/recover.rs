@@ -59,7 +59,7 @@ impl Drafts {
         if !lengths.contains(&stat.bytes) {
             return Ok(None);
         }
-        let tree = self.digests.tree(&(file.clone(), false), name, stat.bytes).await?;
+        let tree = self.base.digests.tree(&(file.clone(), false), name, stat.bytes).await?;
         let root = tree.root;
         Ok(ChunkList::from(tree).verify(root).ok().map(|chunks| (file, chunks)))
     }

@@ -53,7 +53,7 @@ impl Drafts {
         }
         let pin = want.version().to_string();
         match async { self.dir()?.link(&whole.name.to_string(), &self.pins.folder, &pin).await }.await {
-            Ok(()) | Err(Errno::EXISTS) => self.inventory.set_pin(want.version(), true),
+            Ok(()) | Err(Errno::EXISTS) => self.base.inventory.set_pin(want.version(), true),
             Err(errno) => return Err(self.failed_draft(Doing::Link, whole.name)(errno)),
         }
         self.pins.sync_pins().await?;
@@ -92,7 +92,8 @@ impl Drafts {
     /// Notes that a version gets the file of a draft, if it may. `is_alone` tells that the file has one name.
     fn note_link(&self, whole: &Whole, want: &Want, is_alone: bool) -> bool {
         // An engine may get any other file, and write to it.
-        let is_plain = self.permissions.attributes_of(want.id).is_none() && !is_cut_file(want.path.as_str());
+        let is_plain =
+            self.base.permissions.attributes_of(want.id).is_none() && !is_cut_file(want.path.as_str());
         let taken = self.table.borrow_mut().change(whole.name, |row| match row.links {
             _ if !whole.is_flushed => false,
             Links::Unknown if !is_alone => false,
@@ -101,7 +102,7 @@ impl Drafts {
                 true
             }
             // Once the file has landed, its record tells whether it is sound.
-            Links::Plain(first) => is_plain && self.inventory.table().known(first).is_none(),
+            Links::Plain(first) => is_plain && self.base.inventory.table().known(first).is_none(),
             // The last attempt may have ended with a failed flush of the attributes.
             Links::Sole(_) => false,
         });

@@ -12,8 +12,8 @@ impl Files {
     /// Marks a segment as suspect, so that it does not count until it was hashed. A newer record under its id is left
     /// alone.
     pub(in crate::store::segment) fn mark_suspect(&self, record: &Record) {
-        let is_current = self.inventory.table().held(record.id) == Some(record);
-        let is_being_replaced = self.directory.is_name_locked(&record.path);
+        let is_current = self.base.inventory.table().held(record.id) == Some(record);
+        let is_being_replaced = self.base.directory.is_name_locked(&record.path);
         if is_current && !is_being_replaced {
             self.note_damaged(record.id);
         }
@@ -49,7 +49,7 @@ impl Files {
 
     /// Ends the holding of a segment, and tells the task that repairs it.
     pub(in crate::store::segment) fn note_damaged(&self, id: SegmentId) {
-        self.inventory.set_standing(id, RecordState::Suspect);
+        self.base.inventory.set_standing(id, RecordState::Suspect);
         self.found_damaged.borrow_mut().insert(id);
         self.damage_found.notify();
     }

@@ -35,18 +35,19 @@ impl Files {
         id: SegmentId,
         path: &RelativePath,
     ) -> Result<Option<Identity>, DiskError> {
-        if self.permissions.is_for_owner(path) && file.stat().await.is_ok_and(|stat| stat.links == 1) {
-            self.permissions.give_object(file, path).await?;
+        if self.base.permissions.is_for_owner(path) && file.stat().await.is_ok_and(|stat| stat.links == 1) {
+            self.base.permissions.give_object(file, path).await?;
         }
-        let Some(wanted) = self.permissions.attributes_of(id).filter(|_| !self.directory.may_have_engine())
+        let Some(wanted) =
+            self.base.permissions.attributes_of(id).filter(|_| !self.base.directory.may_have_engine())
         else {
             return Ok(None);
         };
         let stat = file.stat().await.map_err(failed(Doing::Stat, path))?;
-        if stat.links > 1 || self.permissions.has_attributes(&stat, wanted) {
+        if stat.links > 1 || self.base.permissions.has_attributes(&stat, wanted) {
             return Ok(None);
         }
-        let identity = self.permissions.set_attributes(file, wanted, path).await?;
+        let identity = self.base.permissions.set_attributes(file, wanted, path).await?;
         file.sync_with_attributes().await.map_err(failed(Doing::SyncData, path))?;
         Ok(Some(identity))
     }
@@ -69,7 +70,7 @@ impl Files {
             Some(record) => self.open_uncached(record).await?.unwrap_or(file),
             None => file,
         };
-        let tree = match self.digests.tree(&file, path.as_str(), before.bytes).await {
+        let tree = match self.base.digests.tree(&file, path.as_str(), before.bytes).await {
             Ok(tree) => tree,
             Err(error) => return Ok(Hashed::Neither(before, Why::Unreadable(error))),
         };
@@ -99,12 +100,12 @@ impl Files {
     ) -> Result<Option<(File, bool)>, DiskError> {
         let pins = self.pins.folder.clone();
         let pin = match self.pins.may_be_pinned(&version) {
-            true => self.disk.open_best(&pins, &version.to_string(), u64::MAX, false).await?,
+            true => self.base.disk.open_best(&pins, &version.to_string(), u64::MAX, false).await?,
             false => None,
         };
         if pin.is_some() {
             return Ok(pin);
         }
-        self.directory.open_named(path, u64::MAX, false).await
+        self.base.directory.open_named(path, u64::MAX, false).await
     }
 }

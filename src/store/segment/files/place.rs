@@ -32,10 +32,15 @@ impl Files {
     /// file with another identity is another file. For an engine's file, the pin comes first.
     #[must_use]
     pub fn places_of(&self, id: SegmentId, root: Digest) -> Option<(Vec<String>, Identity)> {
-        let record = self.inventory.record(id).filter(|record| record.root == root)?;
-        let named = format!("{}/{}", self.disk.options.segments_root, record.path);
-        let pin =
-            || format!("{}/{PRIVATE_FOLDER}/pins/{}", self.disk.options.private, SegmentVersion { id, root });
+        let record = self.base.inventory.record(id).filter(|record| record.root == root)?;
+        let named = format!("{}/{}", self.base.disk.options.segments_root, record.path);
+        let pin = || {
+            format!(
+                "{}/{PRIVATE_FOLDER}/pins/{}",
+                self.base.disk.options.private,
+                SegmentVersion { id, root }
+            )
+        };
         let places = match record.owner {
             Ownership::Engine => {
                 let held = self.pins.held_file(id).as_ref().map(File::descriptor_path);
@@ -50,11 +55,11 @@ impl Files {
 
     /// Returns the place of a version that is held, unless only this store's descriptor leads to its file.
     pub(crate) fn version_place(&self, want: &Want) -> Option<VersionPlace> {
-        let record = self.inventory.record(want.id).filter(|record| record.root == want.root)?;
+        let record = self.base.inventory.record(want.id).filter(|record| record.root == want.root)?;
         if self.pins.is_held_open(want.id) {
             return None;
         }
-        let options = &self.disk.options;
+        let options = &self.base.disk.options;
         let is_pinned = record.owner == Ownership::Engine && self.pins.may_be_pinned(&want.version());
         let (folder, name) = match is_pinned {
             true => (format!("{}/{PRIVATE_FOLDER}/pins", options.private), want.version().to_string()),
@@ -66,7 +71,7 @@ impl Files {
             folder,
             name,
             identity: record.identity,
-            digests_folder: self.digests.digests_folder().into(),
+            digests_folder: self.base.digests.digests_folder().into(),
         })
     }
 }

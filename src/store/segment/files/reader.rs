@@ -28,7 +28,7 @@ impl Files {
     /// The segment is not held, its file is gone or has changed, or a disk operation fails. A segment whose file is
     /// gone or has changed becomes suspect.
     pub async fn open_segment(&self, id: SegmentId) -> Result<Reader, ReadError> {
-        let record = self.inventory.record(id).ok_or(ReadError::NotHeld)?;
+        let record = self.base.inventory.record(id).ok_or(ReadError::NotHeld)?;
         let (file, direct) = self.open_checked(&record, true).await?;
         if record.len >= CLOSE_ASIDE_BYTES_MIN {
             file.close_aside();
@@ -43,22 +43,22 @@ impl Files {
     /// # Errors
     /// The errors of `open_segment`, and a file that has another root than the segment.
     pub async fn chunk_list(&self, id: SegmentId) -> Result<VerifiedChunks, ReadError> {
-        let record = self.inventory.record(id).ok_or(ReadError::NotHeld)?;
+        let record = self.base.inventory.record(id).ok_or(ReadError::NotHeld)?;
         let version = SegmentVersion { id, root: record.root };
         let is_small = record.len <= CHUNK_BYTES as u64;
-        let kept = if is_small { None } else { self.digests.read_list(version).await };
+        let kept = if is_small { None } else { self.base.digests.read_list(version).await };
         if let Some(chunks) = kept {
             return Ok(chunks);
         }
         let file = self.open_checked(&record, false).await?;
-        let tree = self.digests.tree(&file, record.path.as_str(), record.len).await?;
+        let tree = self.base.digests.tree(&file, record.path.as_str(), record.len).await?;
         let expected = record.root;
         let found = tree.root;
         let Ok(chunks) = ChunkList::from(tree).verify(expected) else {
             return Err(ReadError::Damaged { expected, found });
         };
         if !is_small {
-            self.digests.write_list(version, &chunks).await?;
+            self.base.digests.write_list(version, &chunks).await?;
         }
         Ok(chunks)
     }
@@ -99,11 +99,11 @@ impl Files {
             }
             let name = record.version().to_string();
             let pins = self.pins.folder.clone();
-            if let Some(file) = self.disk.open_best(&pins, &name, record.len, may_be_resident).await? {
+            if let Some(file) = self.base.disk.open_best(&pins, &name, record.len, may_be_resident).await? {
                 return Ok(Some(file));
             }
         }
-        self.directory.open_named(&record.path, record.len, may_be_resident).await
+        self.base.directory.open_named(&record.path, record.len, may_be_resident).await
     }
 
     /// Opens a record's file so that reads bypass the page cache, whatever its size. Returns `None` if the file system
@@ -116,11 +116,11 @@ impl Files {
         if record.owner == Ownership::Engine {
             let pin = open_past_cache(&self.pins.folder, &record.version().to_string()).await;
             let pin = pin.map_err(failed(Doing::Open, path))?;
-            if pin.is_some() || self.inventory.is_pinned(&record.version()) {
+            if pin.is_some() || self.base.inventory.is_pinned(&record.version()) {
                 return Ok(pin);
             }
         }
-        let named = match self.directory.folder_of(path).await {
+        let named = match self.base.directory.folder_of(path).await {
             Ok(folder) => open_past_cache(&folder, path.name()).await,
             Err(Errno::NOT_FOUND) => Ok(None),
             Err(errno) => Err(errno),

@@ -48,7 +48,7 @@ impl Files {
                 return Ok(Some(found));
             }
         }
-        self.directory.look_at_path(&record.path, folders).await
+        self.base.directory.look_at_path(&record.path, folders).await
     }
 
     /// Returns the identities of many records' files, in the order of the records. The files are looked up folder by
@@ -92,7 +92,7 @@ impl Files {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let mut found = identities(&self.pins.folder, &names, "pins").await?;
         for (at, found) in members.iter().zip(&mut found).filter(|(_, found)| found.is_none()) {
-            *found = self.directory.look_at_path(&records[*at].path, folders).await.or_else(lost)?;
+            *found = self.base.directory.look_at_path(&records[*at].path, folders).await.or_else(lost)?;
         }
         Ok(found)
     }
@@ -105,7 +105,7 @@ impl Files {
         folders: &Folders,
     ) -> Result<Vec<Option<Identity>>, DiskError> {
         let path = &records[members[0]].path;
-        let folder = match self.directory.known_folder(path, folders).await {
+        let folder = match self.base.directory.known_folder(path, folders).await {
             Ok(folder) => folder,
             Err(errno) => {
                 absent::<Identity>(errno, Doing::Open, path.as_str()).or_else(lost)?;
@@ -129,7 +129,7 @@ impl Files {
                 return Ok(Some(found));
             }
         }
-        self.directory.look_at_path(&want.path, folders).await
+        self.base.directory.look_at_path(&want.path, folders).await
     }
 }
 

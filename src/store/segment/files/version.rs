@@ -44,7 +44,7 @@ impl Files {
         want: &Want,
         verified: Option<Identity>,
     ) -> Result<VersionFile, ReadError> {
-        let own = self.inventory.record(want.id).filter(|record| record.root == want.root);
+        let own = self.base.inventory.record(want.id).filter(|record| record.root == want.root);
         if let Some(own) = &own
             && let Some(found) = self.open_recorded(own).await?
         {
@@ -58,7 +58,7 @@ impl Files {
         if let Some(own) = &own {
             self.mark_suspect(own);
         }
-        let twin = self.inventory.table().with_root(want.root).next().cloned();
+        let twin = self.base.inventory.table().with_root(want.root).next().cloned();
         self.open_recorded(&twin.ok_or(ReadError::NotHeld)?).await?.ok_or(ReadError::NotHeld)
     }
 
@@ -67,14 +67,15 @@ impl Files {
     /// # Errors
     /// The file is damaged, or a disk operation fails.
     pub async fn version_chunks(&self, want: &Want, open: &VersionFile) -> Result<VerifiedChunks, ReadError> {
-        if let Some(chunks) = self.digests.read_list(want.version()).await {
+        if let Some(chunks) = self.base.digests.read_list(want.version()).await {
             return Ok(chunks);
         }
         self.hash_version(want, &open.file).await
     }
 
     async fn hash_version(&self, want: &Want, file: &File) -> Result<VerifiedChunks, ReadError> {
-        let tree = self.digests.tree(&(file.clone(), file.is_direct()), want.path.as_str(), want.len).await?;
+        let tree =
+            self.base.digests.tree(&(file.clone(), file.is_direct()), want.path.as_str(), want.len).await?;
         let expected = want.root;
         let found = tree.root;
         ChunkList::from(tree).verify(expected).map_err(|_| ReadError::Damaged { expected, found })
@@ -97,14 +98,14 @@ impl Files {
             return Ok(None);
         }
         let name = want.version().to_string();
-        let opened = self.disk.open_best(&self.pins.folder, &name, NEVER_DIRECT, false).await?;
+        let opened = self.base.disk.open_best(&self.pins.folder, &name, NEVER_DIRECT, false).await?;
         let Some((file, _)) = opened else { return Ok(None) };
-        let place = format!("{}/{PRIVATE_FOLDER}/pins/{name}", self.disk.options.private);
+        let place = format!("{}/{PRIVATE_FOLDER}/pins/{name}", self.base.disk.options.private);
         let found = VersionFile::new(file, &want.path, vec![place]).await?;
-        let is_known = self.inventory.table().known(want.id).is_some();
+        let is_known = self.base.inventory.table().known(want.id).is_some();
         let is_sound = match verified {
             // Rot does not change the identity.
-            _ if self.inventory.is_suspect(want.id) => false,
+            _ if self.base.inventory.is_suspect(want.id) => false,
             Some(identity) if identity == found.identity => true,
             _ if is_known || found.identity.bytes != want.len => false,
             _ => self.hash_version(want, &found.file).await.is_ok(),

@@ -63,10 +63,10 @@ impl Lander {
                 found_len: chunks.len(),
             });
         }
-        if self.inventory.is_held(want.id, want.root) || self.end_landing(&want).await? {
+        if self.base.inventory.is_held(want.id, want.root) || self.end_landing(&want).await? {
             return Err(BeginError::Held);
         }
-        let known = self.inventory.table().at_path(&want.path).map(|(record, _)| record.id);
+        let known = self.base.inventory.table().at_path(&want.path).map(|(record, _)| record.id);
         if let Some(by) = known.filter(|known| *known > want.id) {
             return Err(BeginError::Superseded { by });
         }
@@ -80,7 +80,7 @@ impl Lander {
         self: &Rc<Self>,
         segments: Vec<WholeSegment>,
     ) -> (Vec<Landing>, Vec<WholeSegment>) {
-        if self.disk.options.whole_files.is_none() {
+        if self.base.disk.options.whole_files.is_none() {
             return (Vec::new(), segments);
         }
         Core::current().spawn(Priority::Bulk, Rc::clone(self).stage_all(segments)).await.unwrap_or_default()
@@ -108,7 +108,7 @@ impl Lander {
                 return (landings, rest);
             };
             let bytes = fitting.iter().map(|one| one.content.filled().len()).sum();
-            let _permit = self.disk.options.scheduler.bulk(bytes).await;
+            let _permit = self.base.disk.options.scheduler.bulk(bytes).await;
             for staged in join_in_groups(fitting.into_iter().map(|one| self.staging.stage_one(one))).await {
                 match staged {
                     Ok(handle) => landings.push(self.landing_of(handle)),

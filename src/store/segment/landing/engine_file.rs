@@ -51,10 +51,10 @@ impl Lander {
     /// Returns what a landing of `want` means for a file of this node's engine. `known` is the record of its path.
     pub(super) fn engine_file(&self, known: Option<&Record>, want: &Want) -> EngineFile {
         let known = known.filter(|record| record.version() == want.version()).cloned();
-        match known.filter(|_| self.disk.options.ownership == Ownership::Ours) {
+        match known.filter(|_| self.base.disk.options.ownership == Ownership::Ours) {
             Some(record) if record.owner == Ownership::Engine => EngineFile::Repaired(record),
             Some(record) if self.engine_files.borrow().contains(&want.id) => EngineFile::Fetched(record),
-            Some(record) if self.directory.may_have_engine() => EngineFile::Replica(record),
+            Some(record) if self.base.directory.may_have_engine() => EngineFile::Replica(record),
             None if self.engine_files.borrow().contains(&want.id) => EngineFile::Lost,
             Some(_) | None => EngineFile::None,
         }
@@ -76,7 +76,7 @@ impl Lander {
         let staging = &self.staging.folder;
         let name = version.to_string();
         let found = look_at(folder, path.name(), path.as_str()).await?;
-        let is_unwritten = found == Some(before.identity) && !self.directory.is_doubted(path);
+        let is_unwritten = found == Some(before.identity) && !self.base.directory.is_doubted(path);
         if before.owner == Ownership::Engine && is_unwritten {
             let now = Record { identity: ours, ..before.clone() };
             let why = "the content of the file was damaged, and a repair has replaced it";
@@ -97,7 +97,7 @@ impl Lander {
             match staging.link(&name, folder, path.name()).await {
                 Ok(()) | Err(Errno::EXISTS) => {}
                 // Without links the file is held open instead of pinned.
-                Err(_) => match self.disk.rename_to_free(staging, &name, folder, path.name()).await {
+                Err(_) => match self.base.disk.rename_to_free(staging, &name, folder, path.name()).await {
                     Ok(()) => {
                         self.staging.forget_staged(&version);
                         self.pins.hold_open(version.id, file.clone());
@@ -119,7 +119,7 @@ impl Lander {
         renamed.map_err(failed(Doing::Rename, &record.path))?;
         self.staging.forget_staged(&version);
         self.pins.close_held(version.id);
-        self.inventory.set_pin(version, true);
+        self.base.inventory.set_pin(version, true);
         self.pins.sync_pins().await
     }
 
@@ -139,7 +139,7 @@ impl Lander {
                 if found.is_none() && self.custody.is_inherited() {
                     self.custody.note_returned(ours);
                 }
-                let is_known = found.is_none_or(|found| self.inventory.is_known(&ours.path, &found));
+                let is_known = found.is_none_or(|found| self.base.inventory.is_known(&ours.path, &found));
                 Ok((!is_known).then(|| ours.clone()))
             }
             EngineFile::Replica(record) => {
@@ -147,9 +147,9 @@ impl Lander {
                 if found.is_none() {
                     self.custody.note_returned(record);
                 }
-                let is_doubted = self.directory.is_doubted(&ours.path);
-                let is_changed =
-                    found.is_some_and(|found| is_doubted || !self.inventory.is_known(&ours.path, &found));
+                let is_doubted = self.base.directory.is_doubted(&ours.path);
+                let is_changed = found
+                    .is_some_and(|found| is_doubted || !self.base.inventory.is_known(&ours.path, &found));
                 Ok(is_changed.then(|| record.clone()))
             }
             EngineFile::Repaired(record) => Ok(Some(record.clone())),
@@ -160,7 +160,8 @@ impl Lander {
                     self.custody.note_returned(record);
                     return Ok(None);
                 }
-                let is_changed = found != Some(record.identity) || self.directory.is_doubted(&record.path);
+                let is_changed =
+                    found != Some(record.identity) || self.base.directory.is_doubted(&record.path);
                 Ok(is_changed.then(|| record.clone()))
             }
         }
@@ -223,7 +224,7 @@ impl Lander {
             Some(_) => self.set_exchanged_aside(&name, path).await?,
             None => {}
         }
-        self.directory.sync_folder(path.folder()).await?;
+        self.base.directory.sync_folder(path.folder()).await?;
         Ok(is_restored)
     }
 }

@@ -28,11 +28,11 @@ impl Lander {
         let version = swap.version();
         let staged = version.to_string();
         let name = swap.to_string();
-        if self.disk.are_rename_flags_refused() {
+        if self.base.disk.are_rename_flags_refused() {
             let named = staging.rename(&staged, folder, path.name()).await;
             return self.note_attempt(version, path, named);
         }
-        let moved = self.disk.rename_to_free(staging, &staged, staging, &name).await;
+        let moved = self.base.disk.rename_to_free(staging, &staged, staging, &name).await;
         moved.map_err(failed(Doing::Rename, path))?;
         self.staging.forget_staged(&version);
         let Err(errno) = staging.exchange(&name, folder, path.name()).await else {
@@ -40,7 +40,7 @@ impl Lander {
         };
         self.take_back(swap).await?;
         if errno == Errno::INVALID {
-            self.disk.note_flags_refused();
+            self.base.disk.note_flags_refused();
             return Ok(Tried::Again(errno));
         }
         self.note_attempt(version, path, Err(errno))
@@ -127,7 +127,7 @@ impl Lander {
         let is_file = stat.kind == FileKind::Regular;
         let mut is_useless = is_file && swap.is_older(&found);
         if is_file && swap.is_ours(&found) {
-            match self.disk.rename_to_free(staging, &name, staging, &version.to_string()).await {
+            match self.base.disk.rename_to_free(staging, &name, staging, &version.to_string()).await {
                 Ok(()) => {
                     self.staging.note_staged(version);
                     return Ok(());
@@ -139,7 +139,7 @@ impl Lander {
         if is_useless {
             return staging.unlink(&name).await.map_err(failed(Doing::Unlink, &name));
         }
-        let whence = self.inventory.path_of(version.id);
+        let whence = self.base.inventory.path_of(version.id);
         if swap.is_older(&found.never_matched()) {
             let why = "the file was damaged or changed, and a repair has replaced it";
             return self.quarantine.set_aside_from(staging, &name, &whence, &found, &why).await;

@@ -42,19 +42,19 @@ impl Lander {
             lander.record_landed(&wanted).await
         });
         ended.await.unwrap_or(Ok(()))?;
-        Ok(self.inventory.is_held(want.id, want.root))
+        Ok(self.base.inventory.is_held(want.id, want.root))
     }
 
     /// Records a landing that lacks only its record, if its file is still there and no newer version is recorded.
     async fn record_landed(&self, want: &Want) -> Result<(), DiskError> {
-        let _name = self.directory.lock_name(want.path.clone()).await;
+        let _name = self.base.directory.lock_name(want.path.clone()).await;
         let Some(record) = self.unrecorded.borrow().get(&want.id).cloned() else { return Ok(()) };
-        let older = self.inventory.table().at_path(&want.path).map(|(older, _)| older.version());
+        let older = self.base.inventory.table().at_path(&want.path).map(|(older, _)| older.version());
         let is_newest = older.is_none_or(|older| older.id < want.id);
         let is_wanted = (record.root, &record.path) == (want.root, &want.path);
-        let found = self.directory.look_at_path(&want.path, &Folders::default()).await?;
+        let found = self.base.directory.look_at_path(&want.path, &Folders::default()).await?;
         if is_newest && is_wanted && found == Some(record.identity) {
-            self.inventory.append(vec![Change::Put(record)]).await?;
+            self.base.inventory.append(vec![Change::Put(record)]).await?;
             self.tidy_one(want.version(), true, older).await;
         }
         self.unrecorded.borrow_mut().remove(&want.id);
@@ -64,7 +64,7 @@ impl Lander {
     /// Completes the landings that the previous process has left incomplete. If the disk refuses that, they stay as
     /// they are.
     pub(in crate::store::segment) async fn settle_intents(&self) -> Result<(), DiskError> {
-        let intents: Vec<Record> = self.inventory.table().intents().cloned().collect();
+        let intents: Vec<Record> = self.base.inventory.table().intents().cloned().collect();
         if intents.is_empty() {
             return Ok(());
         }
@@ -88,9 +88,9 @@ impl Lander {
         let folders: BTreeMap<&str, &RelativePath> =
             intents.iter().map(|intent| (intent.path.folder(), &intent.path)).collect();
         for path in folders.into_values() {
-            self.directory.keep_name(path).await?;
+            self.base.directory.keep_name(path).await?;
         }
-        self.inventory.settle(landed).await
+        self.base.inventory.settle(landed).await
     }
 
     /// Returns the record of the file that an intent has brought under its name. Returns `None` if that file is not
@@ -100,10 +100,12 @@ impl Lander {
         intent: Record,
         folders: &Folders,
     ) -> Result<Option<Record>, DiskError> {
-        let Some(found) = self.directory.look_at_path(&intent.path, folders).await? else { return Ok(None) };
+        let Some(found) = self.base.directory.look_at_path(&intent.path, folders).await? else {
+            return Ok(None);
+        };
         // The inode of a file that ended without a name may be another file's by now, even with the same time.
         // Only a pull makes such files. A node, which keeps replaced versions, gives each file a name.
-        let is_pull = self.disk.options.whole_files.is_some() && !self.disk.options.keeps_replaced;
+        let is_pull = self.base.disk.options.whole_files.is_some() && !self.base.disk.options.keeps_replaced;
         let may_be_other = is_pull && intent.len < SEGMENT_BYTES_DIRECT_MIN;
         if found == intent.identity && !may_be_other {
             return Ok(Some(intent));

@@ -46,18 +46,18 @@ impl Lander {
     /// Performs all steps in their order.
     async fn walk(&self, landings: Vec<Landing>) -> Vec<Result<Landed, LandError>> {
         let names: BTreeSet<_> = landings.iter().map(|landing| landing.want().path.clone()).collect();
-        let _names = self.directory.lock_names(names).await;
-        let owner = self.disk.options.ownership;
+        let _names = self.base.directory.lock_names(names).await;
+        let owner = self.base.disk.options.ownership;
         let mut flights: Vec<Flight> = landings
             .into_iter()
-            .map(|landing| Flight::new(landing.handle.0, owner, &self.permissions))
+            .map(|landing| Flight::new(landing.handle.0, owner, &self.base.permissions))
             .collect();
         self.refuse_older(&mut flights);
         self.find_removed(&mut flights).await;
         for step in Step::ALL {
-            self.disk.hooks.reach(step, Edge::Before).await;
+            self.base.disk.hooks.reach(step, Edge::Before).await;
             self.perform(step, &mut flights).await;
-            self.disk.hooks.reach(step, Edge::After).await;
+            self.base.disk.hooks.reach(step, Edge::After).await;
         }
         self.tidy(&flights).await;
         flights.into_iter().map(Flight::outcome).collect()
@@ -73,7 +73,7 @@ impl Lander {
                 }
             }
             Step::Truncated => {
-                each(going(flights), async |flight| flight.truncate(&self.permissions).await).await
+                each(going(flights), async |flight| flight.truncate(&self.base.permissions).await).await
             }
             Step::DataSynced => self.sync_before_names(flights).await,
             Step::ListDurable => {
@@ -84,7 +84,7 @@ impl Lander {
             Step::Renamed => {
                 self.open_folders(&mut Vec::from_iter(going(flights))).await;
                 let new = self.new_folders(flights);
-                fail_in_folders(flights, self.directory.sync_folder_names(&new).await);
+                fail_in_folders(flights, self.base.directory.sync_folder_names(&new).await);
                 each(going(flights), async |flight| self.rename(flight).await).await;
             }
             Step::DirSynced => self.sync_folders(flights).await,
@@ -97,7 +97,7 @@ impl Lander {
     /// - The segment is held by now. Its file may then be the engine's.
     fn refuse_older(&self, flights: &mut [Flight]) {
         let mut newest = BTreeMap::new();
-        let table = self.inventory.table();
+        let table = self.base.inventory.table();
         for flight in &*flights {
             let want = &flight.staging.want;
             let known = table.at_path(&want.path).map_or(want.id, |(record, _)| record.id.max(want.id));
@@ -153,9 +153,9 @@ impl Lander {
             }
         }
         let (intended, (), unsynced) = join3(
-            self.inventory.append(self.intents(flights)),
+            self.base.inventory.append(self.intents(flights)),
             each(going(flights), async |flight| self.sync_data(flight).await),
-            self.directory.sync_folder_names(&new),
+            self.base.directory.sync_folder_names(&new),
         )
         .await;
         fail_all(flights.iter_mut(), intended);
@@ -168,13 +168,13 @@ impl Lander {
         folders.dedup();
         folders
             .into_iter()
-            .filter(|folder| self.directory.not_durable(folder).next().is_some())
+            .filter(|folder| self.base.directory.not_durable(folder).next().is_some())
             .map(str::to_owned)
             .collect()
     }
 
     async fn sync_data(&self, flight: &Flight) -> Result<(), LandError> {
-        if self.disk.hooks.sabotaged(Sabotage::RenameWithoutDataSync) {
+        if self.base.disk.hooks.sabotaged(Sabotage::RenameWithoutDataSync) {
             return Ok(());
         }
         let path = &flight.staging.want.path;
@@ -195,7 +195,7 @@ impl Lander {
     async fn sync_lists(&self, flights: &mut [Flight]) {
         let has_list = |flight: &Flight| flight.failed.is_none() && flight.staging.chunks.chunk_count() > 1;
         if flights.iter().any(has_list) {
-            let synced = self.digests.folder.sync().await.map_err(failed(Doing::SyncFolder, "digests"));
+            let synced = self.base.digests.folder.sync().await.map_err(failed(Doing::SyncFolder, "digests"));
             fail_all(flights.iter_mut().filter(|flight| has_list(flight)), synced);
         }
     }
@@ -207,8 +207,8 @@ impl Lander {
             let path = &flight.staging.want.path;
             if !open.contains_key(path.folder()) {
                 let make = async {
-                    self.directory.make_open_folders(path, flight.folder_modes.as_ref()).await?;
-                    self.directory.open_or_make_folder(path.folder()).await
+                    self.base.directory.make_open_folders(path, flight.folder_modes.as_ref()).await?;
+                    self.base.directory.open_or_make_folder(path.folder()).await
                 };
                 open.insert(path.folder().to_owned(), Box::pin(make).await);
             }
@@ -216,7 +216,7 @@ impl Lander {
         let others = flights.iter().map(|flight| flight.folder_name());
         let others = BTreeSet::from_iter(others.filter(|name| !open.contains_key(*name)));
         let others = stream::iter(others)
-            .map(async |name| (name.to_owned(), self.directory.open_or_make_folder(name).await));
+            .map(async |name| (name.to_owned(), self.base.directory.open_or_make_folder(name).await));
         open.extend(others.buffer_unordered(open_folders_max()).collect::<Vec<_>>().await);
         let mut given = BTreeSet::new();
         for flight in flights.iter().filter(|flight| flight.is_for_owner) {
@@ -225,8 +225,8 @@ impl Lander {
                 continue;
             }
             // A folder that cannot be given away, such as another user's, must not cost a replica.
-            if let Err(error) = Box::pin(self.directory.give_folders(&flight.staging.want.path)).await {
-                self.permissions.withheld().note(error);
+            if let Err(error) = Box::pin(self.base.directory.give_folders(&flight.staging.want.path)).await {
+                self.base.permissions.withheld().note(error);
             }
         }
         for flight in flights {
@@ -260,7 +260,7 @@ impl Lander {
                 linked.map_err(failed(Doing::Link, &want.path))?;
             }
             Ownership::Ours => {
-                if self.disk.options.keeps_replaced
+                if self.base.disk.options.keeps_replaced
                     && let Some(old) = flight.replaced.filter(|old| *old != want.version())
                 {
                     Box::pin(self.pins.pin_replaced(old, folder, &want.path)).await;
@@ -270,6 +270,7 @@ impl Lander {
                 }
                 let is_resumed = flight.staging.is_resumed.get();
                 let set = self
+                    .base
                     .permissions
                     .set_access(want, &flight.staging.file, is_resumed, flight.access, folder)
                     .await;
@@ -287,7 +288,7 @@ impl Lander {
     /// Returns the intents of these landings. After a crash between rename and record, an intent tells that the file is
     /// Ringway's. Files with an engine's name get no intent, because the name stays the engine's.
     fn intents(&self, flights: &[Flight]) -> Vec<Change> {
-        if self.disk.hooks.sabotaged(Sabotage::RenameWithoutIntent) {
+        if self.base.disk.hooks.sabotaged(Sabotage::RenameWithoutIntent) {
             return Vec::new();
         }
         let ours = |flight: &&Flight| flight.failed.is_none() && flight.owner == Ownership::Ours;
@@ -296,14 +297,14 @@ impl Lander {
 
     /// Syncs each final folder once, and the folders above it that are not known to be durable.
     async fn sync_folders(&self, flights: &mut [Flight]) {
-        if self.disk.hooks.sabotaged(Sabotage::RenameWithoutDirSync) {
+        if self.base.disk.hooks.sabotaged(Sabotage::RenameWithoutDirSync) {
             return;
         }
         let durable = by_folder(flights).map(async |(folder, flights)| {
             // The descriptor is older than the renames, and no other flush takes its report of an error.
             let dir = flights[0].folder.clone().expect("the folder was opened or the flight has failed");
             let synced = match dir.sync_segments().await {
-                Ok(()) => self.directory.sync_above(&folder).await,
+                Ok(()) => self.base.directory.sync_above(&folder).await,
                 Err(errno) => Err(failed(Doing::SyncFolder, &folder)(errno)),
             };
             fail_all(flights.into_iter(), synced);
@@ -315,7 +316,7 @@ impl Lander {
     async fn record_all(&self, flights: &mut [Flight]) {
         let going = flights.iter().filter(|flight| flight.failed.is_none());
         let records: Vec<Record> = going.map(Flight::record).collect();
-        let recorded = self.inventory.append(records.iter().cloned().map(Change::Put).collect()).await;
+        let recorded = self.base.inventory.append(records.iter().cloned().map(Change::Put).collect()).await;
         if recorded.is_err() {
             let records = records.into_iter().map(|record| (record.id, record));
             self.unrecorded.borrow_mut().extend(records);

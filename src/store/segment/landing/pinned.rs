@@ -24,7 +24,7 @@ impl Lander {
         let version = want.version();
         let pin = version.to_string();
         self.staging.unlink_staged(version).await?;
-        let folder = self.directory.make_folder(want.path.folder()).await?;
+        let folder = self.base.directory.make_folder(want.path.folder()).await?;
         let linked = self.pins.folder.link(taken.unwrap_or(&pin), &self.staging.folder, &pin).await;
         linked.map_err(failed(Doing::Link, &pin))?;
         self.staging.note_staged(version);
@@ -33,13 +33,13 @@ impl Lander {
         let len = want.len;
         let path = want.path.clone();
         let record = Record { id, root, len, path, identity, owner: Ownership::Ours };
-        self.inventory.append(vec![Change::Intend(record.clone())]).await?;
-        if let Some(older) = older.filter(|_| self.disk.options.keeps_replaced) {
+        self.base.inventory.append(vec![Change::Intend(record.clone())]).await?;
+        if let Some(older) = older.filter(|_| self.base.disk.options.keeps_replaced) {
             self.pins.pin_replaced(older.version(), &folder, &want.path).await;
             self.pins.pin_awaited(older.version(), &folder).await?;
         }
         self.give_name(version, &identity, &folder, &want.path).await?;
-        self.directory.sync_folder(want.path.folder()).await?;
-        self.inventory.append(vec![Change::Put(record)]).await
+        self.base.directory.sync_folder(want.path.folder()).await?;
+        self.base.inventory.append(vec![Change::Put(record)]).await
     }
 }

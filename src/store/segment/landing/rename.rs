@@ -44,8 +44,8 @@ impl Lander {
     /// # Errors
     /// A segment or a folder with files has the name, or a disk operation fails.
     pub async fn free_name(&self, path: &RelativePath) -> Result<(), DiskError> {
-        let _name = self.directory.lock_name(path.clone()).await;
-        let folder = self.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+        let _name = self.base.directory.lock_name(path.clone()).await;
+        let folder = self.base.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
         match self.clear_name(&folder, path).await? {
             There::Nothing => Ok(()),
             There::Ours(_) => Err(failed(Doing::Create, path)(Errno::EXISTS)),
@@ -64,7 +64,7 @@ impl Lander {
         folder: &Dir,
         path: &RelativePath,
     ) -> Result<(), DiskError> {
-        let mut is_likely_free = self.inventory.table().at_path(path).is_none();
+        let mut is_likely_free = self.base.inventory.table().at_path(path).is_none();
         let mut last = Errno::EXISTS;
         for _ in 0..RENAME_ATTEMPTS_MAX {
             let there = match std::mem::take(&mut is_likely_free) {
@@ -98,8 +98,10 @@ impl Lander {
         };
         let found = Identity::from(stat);
         match stat.kind {
-            FileKind::Directory => self.directory.remove_hollow(folder, path).await.map(|()| There::Nothing),
-            FileKind::Regular if self.inventory.is_known(path, &found) => Ok(There::Ours(found)),
+            FileKind::Directory => {
+                self.base.directory.remove_hollow(folder, path).await.map(|()| There::Nothing)
+            }
+            FileKind::Regular if self.base.inventory.is_known(path, &found) => Ok(There::Ours(found)),
             FileKind::Regular | FileKind::Symlink | FileKind::Other => Ok(There::Stranger(found)),
         }
     }
@@ -111,7 +113,7 @@ impl Lander {
         path: &RelativePath,
     ) -> Result<Tried, DiskError> {
         let from = version.to_string();
-        let named = self.disk.rename_to_free(&self.staging.folder, &from, folder, path.name()).await;
+        let named = self.base.disk.rename_to_free(&self.staging.folder, &from, folder, path.name()).await;
         self.note_attempt(version, path, named)
     }
 

@@ -5,14 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::base::ids::SegmentId;
+use crate::store::segment::base::Base;
 use crate::store::segment::custody::Custody;
-use crate::store::segment::digests::Digests;
-use crate::store::segment::directory::Directory;
-use crate::store::segment::disk::Disk;
 use crate::store::segment::files::Files;
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::inventory::record::Record;
-use crate::store::segment::permissions::Permissions;
 use crate::store::segment::pins::Pins;
 use crate::store::segment::quarantine::Quarantine;
 use crate::store::segment::space::Space;
@@ -21,11 +17,7 @@ use crate::store::segment::trash::ShardTrash;
 
 /// Steps that give a file its final name.
 pub struct Lander {
-    pub(super) disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) permissions: Rc<Permissions>,
-    pub(super) directory: Rc<Directory>,
-    pub(super) digests: Rc<Digests>,
+    pub(super) base: Rc<Base>,
     pub(super) trash: Rc<ShardTrash>,
     pub(super) space: Rc<Space>,
     pub(super) quarantine: Rc<Quarantine>,
@@ -42,11 +34,7 @@ pub struct Lander {
 impl Lander {
     #[expect(clippy::too_many_arguments, reason = "each argument is a lower part that this one calls")]
     pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        permissions: &Rc<Permissions>,
-        directory: &Rc<Directory>,
-        digests: &Rc<Digests>,
+        base: &Rc<Base>,
         trash: &Rc<ShardTrash>,
         space: &Rc<Space>,
         quarantine: &Rc<Quarantine>,
@@ -56,11 +44,7 @@ impl Lander {
         staging: &Rc<StagingArea>,
     ) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            permissions: Rc::clone(permissions),
-            directory: Rc::clone(directory),
-            digests: Rc::clone(digests),
+            base: Rc::clone(base),
             trash: Rc::clone(trash),
             space: Rc::clone(space),
             quarantine: Rc::clone(quarantine),

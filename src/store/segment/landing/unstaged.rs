@@ -30,10 +30,10 @@ impl Lander {
     /// # Errors
     /// A disk operation fails.
     pub async fn give_growing(&self, tails: &Dir, name: &str, path: &RelativePath) -> Result<(), DiskError> {
-        let _name = self.directory.lock_name(path.clone()).await;
+        let _name = self.base.directory.lock_name(path.clone()).await;
         // After an attempt that failed half-way, the file under the name is the copy itself.
         let own = tails.stat_name(name).await.map_err(failed(Doing::Stat, path))?;
-        let folder = self.directory.make_folder(path.folder()).await?;
+        let folder = self.base.directory.make_folder(path.folder()).await?;
         let found = match folder.open(path.name(), OpenOptions::default()).await {
             Ok(old) => Some(identity_of(&old, path.as_str()).await?),
             Err(Errno::NOT_FOUND) => None,
@@ -57,14 +57,14 @@ impl Lander {
     /// # Errors
     /// A disk operation fails.
     pub async fn name_again(&self, id: SegmentId) -> Result<Named, DiskError> {
-        let Some(record) = self.inventory.record(id) else { return Ok(Named::NoFile) };
+        let Some(record) = self.base.inventory.record(id) else { return Ok(Named::NoFile) };
         let path = &record.path;
-        let _name = self.directory.lock_name(record.path.clone()).await;
-        if self.inventory.record(id).as_ref() != Some(&record) {
+        let _name = self.base.directory.lock_name(record.path.clone()).await;
+        if self.base.inventory.record(id).as_ref() != Some(&record) {
             return Ok(Named::NoFile);
         }
-        let modes = self.permissions.folder_modes_of(id);
-        let folder = self.directory.make_folder_like_root(path.folder(), modes).await?;
+        let modes = self.base.permissions.folder_modes_of(id);
+        let folder = self.base.directory.make_folder_like_root(path.folder(), modes).await?;
         match folder.stat_name(path.name()).await {
             Ok(found) if record.identity == found.into() => return Ok(Named::Present),
             Ok(_) => return Ok(Named::Taken),
@@ -88,6 +88,6 @@ impl Lander {
     ) -> Result<(), DiskError> {
         let linked = self.pins.folder.link(&record.version().to_string(), folder, record.path.name()).await;
         linked.map_err(failed(Doing::Link, &record.path))?;
-        self.directory.sync_folder(record.path.folder()).await
+        self.base.directory.sync_folder(record.path.folder()).await
     }
 }

@@ -23,11 +23,11 @@ impl Pins {
 
     /// Notes that the index of `pins/` is full. New files are refused from then on.
     pub(in crate::store::segment) fn note_index_full(&self) {
-        self.pins_full_at.set(Some(self.inventory.table().len()));
+        self.pins_full_at.set(Some(self.base.inventory.table().len()));
     }
 
     /// Returns whether new files are refused, because too few segments were deleted since the index was full.
     pub(in crate::store::segment) fn refuses_new_files(&self) -> bool {
-        self.pins_full_at.get().is_some_and(|count| self.inventory.table().len() + RELIEF > count)
+        self.pins_full_at.get().is_some_and(|count| self.base.inventory.table().len() + RELIEF > count)
     }
 }

@@ -16,7 +16,7 @@ impl Pins {
         version: SegmentVersion,
     ) -> Result<(), DiskError> {
         self.drop_pins(version.id).await?;
-        self.digests.unlink_list(version).await
+        self.base.digests.unlink_list(version).await
     }
 
     /// Removes the private files of a version that has lost its name to a newer one. Its pin stays if such versions are
@@ -25,8 +25,8 @@ impl Pins {
         &self,
         version: SegmentVersion,
     ) -> Result<(), DiskError> {
-        if self.disk.options.keeps_replaced {
-            self.digests.unlink_list(version).await
+        if self.base.disk.options.keeps_replaced {
+            self.base.digests.unlink_list(version).await
         } else {
             self.drop_private(version).await
         }
@@ -36,10 +36,10 @@ impl Pins {
     pub(in crate::store::segment) async fn drop_pins(&self, id: SegmentId) -> Result<(), DiskError> {
         self.held_open.borrow_mut().remove(&id);
         self.list_pins().await?;
-        let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
+        let pinned: Vec<SegmentVersion> = self.base.inventory.table().pins_of(id).collect();
         for version in pinned {
             self.folder.remove(&version.to_string()).await.map_err(failed(Doing::Unlink, version))?;
-            self.inventory.set_pin(version, false);
+            self.base.inventory.set_pin(version, false);
         }
         Ok(())
     }
@@ -71,7 +71,7 @@ impl Pins {
             renamed.map_err(failed(Doing::Rename, name))?;
             self.draft_names.borrow_mut().remove(name);
         }
-        self.inventory.set_pin(version, true);
+        self.base.inventory.set_pin(version, true);
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Pins {
             return Ok(());
         }
         self.list_pins().await?;
-        let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
+        let pinned: Vec<SegmentVersion> = self.base.inventory.table().pins_of(id).collect();
         for version in pinned {
             self.trash.move_to_trash(version, &self.folder, &version.to_string()).await?;
         }
@@ -94,16 +94,16 @@ impl Pins {
         version: SegmentVersion,
         path: &RelativePath,
     ) -> Result<(), DiskError> {
-        let folder = self.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+        let folder = self.base.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
         let pins = &self.folder;
         match folder.link(path.name(), pins, &version.to_string()).await {
             Ok(()) | Err(Errno::EXISTS) => {
-                self.inventory.set_pin(version, true);
+                self.base.inventory.set_pin(version, true);
                 self.sync_pins().await
             }
             Err(errno) if errno.is_shortage() => Err(failed(Doing::Link, path)(errno)),
             Err(_) => {
-                self.disk.note_links_refused();
+                self.base.disk.note_links_refused();
                 Ok(())
             }
         }
@@ -111,8 +111,8 @@ impl Pins {
 
     /// Drops a record and the private files of its version.
     pub(in crate::store::segment) async fn forget_record(&self, record: &Record) -> Result<(), DiskError> {
-        self.inventory.forget(record.id);
-        self.inventory.append(vec![Change::Drop(record.id)]).await?;
+        self.base.inventory.forget(record.id);
+        self.base.inventory.append(vec![Change::Drop(record.id)]).await?;
         self.drop_private(record.version()).await
     }
 
@@ -129,14 +129,14 @@ impl Pins {
         if let Some(file) = file {
             self.held_open.borrow_mut().insert(new.id, file);
         }
-        if self.inventory.is_pinned(&old) {
+        if self.base.inventory.is_pinned(&old) {
             let pins = &self.folder;
             pins.rename(&from, pins, &to).await.map_err(failed(Doing::Rename, &from))?;
-            self.inventory.set_pin(old, false);
-            self.inventory.set_pin(new, true);
+            self.base.inventory.set_pin(old, false);
+            self.base.inventory.set_pin(new, true);
             self.sync_pins().await?;
         }
-        let digests = &self.digests.folder;
+        let digests = &self.base.digests.folder;
         let _reads_write_them_again = digests.rename(&old.leaves(), digests, &new.leaves()).await;
         match digests.rename(&from, digests, &to).await {
             Ok(()) | Err(Errno::NOT_FOUND) => Ok(()),

@@ -42,7 +42,7 @@ impl Pins {
 
     /// Returns false if a version is known to have no pin.
     pub(in crate::store::segment) fn may_be_pinned(&self, version: &SegmentVersion) -> bool {
-        !self.pin_listing.is_done.get() || self.inventory.is_pinned(version)
+        !self.pin_listing.is_done.get() || self.base.inventory.is_pinned(version)
     }
 
     /// Lists `pins/` unless that was done. Returns the names that this call has found and Ringway did not choose.
@@ -76,8 +76,8 @@ impl Pins {
             if number > 0 {
                 yield_now().await;
             }
-            self.directory.note_engine();
-            self.inventory.set_pins(page);
+            self.base.directory.note_engine();
+            self.base.inventory.set_pins(page);
         }
         self.pin_listing.is_done.set(true);
         Ok(strangers)

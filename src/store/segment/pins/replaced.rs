@@ -36,13 +36,13 @@ impl Pins {
         version: SegmentVersion,
         folder: &Dir,
     ) -> Result<(), DiskError> {
-        let record = self.inventory.table().known(version.id).map(|(record, _)| record.clone());
+        let record = self.base.inventory.table().known(version.id).map(|(record, _)| record.clone());
         let Some(record) = record.filter(|record| self.is_awaited(record.root)) else { return Ok(()) };
         let pins = &self.folder;
         let pin = version.to_string();
         let path = &record.path;
         self.list_pins().await?;
-        if !self.inventory.is_pinned(&version) {
+        if !self.base.inventory.is_pinned(&version) {
             // A power cut may have changed the time. The content is hashed before it is used.
             let found = look_at(folder, path.name(), path.as_str()).await?;
             if found.is_none_or(|found| found.inode != record.identity.inode) {
@@ -51,7 +51,7 @@ impl Pins {
             if folder.link(path.name(), pins, &pin).await.is_err() {
                 folder.rename(path.name(), pins, &pin).await.map_err(failed(Doing::Rename, path))?;
             }
-            self.inventory.set_pin(version, true);
+            self.base.inventory.set_pin(version, true);
         }
         self.sync_pins().await
     }
@@ -61,9 +61,9 @@ impl Pins {
     #[must_use]
     pub fn place_of_kept(&self, id: SegmentId, root: Digest) -> Option<String> {
         let version = SegmentVersion { id, root };
-        let table = self.inventory.table();
+        let table = self.base.inventory.table();
         let is_kept = table.known(id).is_none() && table.is_pinned(&version);
-        is_kept.then(|| format!("{}/{PRIVATE_FOLDER}/pins/{version}", self.disk.options.private))
+        is_kept.then(|| format!("{}/{PRIVATE_FOLDER}/pins/{version}", self.base.disk.options.private))
     }
 
     /// Sets the function that `keep_for_peer` calls.
@@ -86,11 +86,11 @@ impl Pins {
     /// Returns the chunk list of such a version.
     pub async fn kept_chunk_list(&self, id: SegmentId, root: Digest) -> Option<VerifiedChunks> {
         let version = SegmentVersion { id, root };
-        if let Some(chunks) = self.digests.read_list(version).await {
+        if let Some(chunks) = self.base.digests.read_list(version).await {
             return Some(chunks);
         }
         let (file, bytes) = self.kept_file(id, root).await?;
-        ChunkList::from(self.digests.tree(&(file, false), &version.to_string(), bytes).await.ok()?)
+        ChunkList::from(self.base.digests.tree(&(file, false), &version.to_string(), bytes).await.ok()?)
             .verify(root)
             .ok()
     }
@@ -108,15 +108,16 @@ impl Pins {
     /// # Errors
     /// A disk operation fails.
     pub async fn pin_deleted(&self, id: SegmentId) -> Result<bool, DiskError> {
-        let Some(record) = self.inventory.record(id).filter(|record| record.owner == Ownership::Ours) else {
+        let Some(record) = self.base.inventory.record(id).filter(|record| record.owner == Ownership::Ours)
+        else {
             return Ok(true);
         };
-        let _name = self.directory.lock_name(record.path.clone()).await;
-        if self.inventory.record(id).is_none_or(|now| now != record) {
+        let _name = self.base.directory.lock_name(record.path.clone()).await;
+        if self.base.inventory.record(id).is_none_or(|now| now != record) {
             return Ok(true);
         }
         let folder =
-            self.directory.folder_of(&record.path).await.map_err(failed(Doing::Open, &record.path))?;
+            self.base.directory.folder_of(&record.path).await.map_err(failed(Doing::Open, &record.path))?;
         self.pin_version(&record, &folder).await
     }
 
@@ -128,7 +129,8 @@ impl Pins {
         folder: &Dir,
         path: &RelativePath,
     ) {
-        let record = self.inventory.table().held(old.id).filter(|record| record.version() == old).cloned();
+        let record =
+            self.base.inventory.table().held(old.id).filter(|record| record.version() == old).cloned();
         let Some(record) = record.filter(|record| record.owner == Ownership::Ours) else { return };
         self.trash.expect_record(&record, TrashCause::Replaced);
         match self.pin_version(&record, folder).await {
@@ -159,10 +161,10 @@ impl Pins {
         if look_at(pins, &name, &name).await? != Some(record.identity) {
             self.list_pins().await?;
             pins.remove(&name).await.map_err(failed(Doing::Unlink, &name))?;
-            self.inventory.set_pin(version, false);
+            self.base.inventory.set_pin(version, false);
             return Ok(false);
         }
-        self.inventory.set_pin(version, true);
+        self.base.inventory.set_pin(version, true);
         Ok(true)
     }
 }

@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::base::ids::{Digest, SegmentId};
-use crate::store::segment::digests::Digests;
-use crate::store::segment::directory::Directory;
-use crate::store::segment::disk::Disk;
+use crate::store::segment::base::Base;
 use crate::store::segment::disk::folder_sync::FolderSync;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::inventory::unsynced::PinFolder;
 use crate::store::segment::path::RelativePath;
 use crate::store::segment::private_names::SegmentVersion;
@@ -26,10 +23,7 @@ type KeepForPeer = Box<dyn Fn(SegmentVersion) -> bool>;
 
 /// Second names and descriptors that keep the content of files.
 pub struct Pins {
-    pub(super) disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) directory: Rc<Directory>,
-    pub(super) digests: Rc<Digests>,
+    pub(super) base: Rc<Base>,
     pub(super) trash: Rc<ShardTrash>,
     /// The folder `pins/`.
     pub(in crate::store::segment) folder: Dir,
@@ -51,19 +45,9 @@ pub struct Pins {
 }
 
 impl Pins {
-    pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        directory: &Rc<Directory>,
-        digests: &Rc<Digests>,
-        trash: &Rc<ShardTrash>,
-        folder: Dir,
-    ) -> Self {
+    pub(in crate::store::segment) fn new(base: &Rc<Base>, trash: &Rc<ShardTrash>, folder: Dir) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            directory: Rc::clone(directory),
-            digests: Rc::clone(digests),
+            base: Rc::clone(base),
             trash: Rc::clone(trash),
             folder_sync: FolderSync::new(folder.clone()),
             folder,
@@ -79,8 +63,8 @@ impl Pins {
 
     /// Writes the records that are still to be written, before the store is closed.
     pub async fn write_records(&self) {
-        self.inventory.sync_files(&self.pin_folder()).await;
-        self.inventory.write_later(&self.folder_sync).await;
+        self.base.inventory.sync_files(&self.pin_folder()).await;
+        self.base.inventory.write_later(&self.folder_sync).await;
     }
 
     /// Makes the names in `pins/` durable.

@@ -251,7 +251,7 @@ impl Pins {
     /// Opens a file in `pins/`, if it has a segment's content.
     async fn open_draft(&self, name: String, want: &Want) -> Result<Option<UnregisteredFile>, DiskError> {
         let options = OpenOptions::default();
-        let opened = match self.disk.open_direct(&self.folder, &name, want.len, options).await {
+        let opened = match self.base.disk.open_direct(&self.folder, &name, want.len, options).await {
             Ok(opened) => opened,
             Err(Errno::INVALID) => return Ok(None), // not a regular file
             Err(errno) => return absent(errno, Doing::Open, &name),
@@ -260,7 +260,7 @@ impl Pins {
         if identity.bytes != want.len {
             return Ok(None);
         }
-        let tree = self.digests.tree(&opened, &name, want.len).await?;
+        let tree = self.base.digests.tree(&opened, &name, want.len).await?;
         let chunks = ChunkList::from(tree).verify(want.root).ok();
         // The process that has digested a small file may have ended before the file was durable.
         let draft = |chunks| UnregisteredFile {
@@ -282,7 +282,7 @@ impl Pins {
         }
         let names: Vec<String> = {
             let drafts = self.draft_names.borrow();
-            let table = self.inventory.table();
+            let table = self.base.inventory.table();
             let drafts = drafts.keys().filter(|name| is_draft_of(name, found)).cloned();
             let unrecorded = table.loose_pins().filter(|version| table.known(version.id).is_none());
             drafts.chain(unrecorded.map(SegmentVersion::to_string)).collect()
@@ -346,7 +346,7 @@ impl Pins {
                     if self.is_index_full(errno).await {
                         self.note_index_full();
                     } else {
-                        self.disk.note_links_refused();
+                        self.base.disk.note_links_refused();
                     }
                 }
             }

@@ -6,9 +6,8 @@ use std::rc::Rc;
 
 use crate::base::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX};
 use crate::base::log_target;
-use crate::store::segment::disk::Disk;
+use crate::store::segment::base::Base;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::path::PRIVATE_FOLDER;
 use crate::store::segment::pins::Pins;
 use crate::store::segment::private_names::{SegmentVersion, captured_name};
@@ -17,8 +16,7 @@ use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Reach, Room};
 
 /// Files of puts and checkpoints that no segment has yet.
 pub struct PrivateFiles {
-    disk: Rc<Disk>,
-    inventory: Inventory,
+    base: Rc<Base>,
     space: Rc<Space>,
     pins: Rc<Pins>,
     /// The folder `checkpoints/`.
@@ -27,19 +25,12 @@ pub struct PrivateFiles {
 
 impl PrivateFiles {
     pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
+        base: &Rc<Base>,
         space: &Rc<Space>,
         pins: &Rc<Pins>,
         folder: Dir,
     ) -> Self {
-        Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            space: Rc::clone(space),
-            pins: Rc::clone(pins),
-            folder,
-        }
+        Self { base: Rc::clone(base), space: Rc::clone(space), pins: Rc::clone(pins), folder }
     }
 
     /// Creates a private file with this content, which is not flushed. Returns its name in `checkpoints_folder`.
@@ -129,7 +120,7 @@ impl PrivateFiles {
     pub async fn pin_content(&self, version: SegmentVersion, content: &[u8]) -> Result<(), DiskError> {
         let pin = version.to_string();
         self.pins.list_pins().await?;
-        if !self.inventory.is_pinned(&version) {
+        if !self.base.inventory.is_pinned(&version) {
             let name = private_name();
             let file = self.create_named(&name, content).await?;
             let named = async {
@@ -140,7 +131,7 @@ impl PrivateFiles {
                 self.remove_private(&name).await;
                 return Err(error);
             }
-            self.inventory.set_pin(version, true);
+            self.base.inventory.set_pin(version, true);
         }
         self.pins.sync_pins().await
     }
@@ -202,7 +193,7 @@ impl PrivateFiles {
     /// `captured_name`. A start empties the folder.
     #[must_use]
     pub fn checkpoints_folder(&self) -> String {
-        format!("{}/{PRIVATE_FOLDER}/checkpoints", self.disk.options.private)
+        format!("{}/{PRIVATE_FOLDER}/checkpoints", self.base.disk.options.private)
     }
 }
 

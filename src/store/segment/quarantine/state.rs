@@ -6,12 +6,10 @@ use std::rc::Rc;
 use crate::base::ids::Digest;
 use crate::base::limits::QUARANTINE_NAMES_MAX;
 use crate::base::log_target;
-use crate::store::segment::directory::Directory;
-use crate::store::segment::disk::Disk;
+use crate::store::segment::base::Base;
 use crate::store::segment::disk::bytes::write_file;
 use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::path::RelativePath;
 use crate::uring::{Dir, Errno};
 
@@ -39,21 +37,14 @@ pub enum Why {
 
 /// Files that are damaged or unknown.
 pub struct Quarantine {
-    disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) directory: Rc<Directory>,
+    pub(super) base: Rc<Base>,
     /// The folder `quarantine/`.
     pub(super) folder: Dir,
 }
 
 impl Quarantine {
-    pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        directory: &Rc<Directory>,
-        folder: Dir,
-    ) -> Self {
-        Self { disk: Rc::clone(disk), inventory: inventory.clone(), directory: Rc::clone(directory), folder }
+    pub(in crate::store::segment) fn new(base: &Rc<Base>, folder: Dir) -> Self {
+        Self { base: Rc::clone(base), folder }
     }
 
     /// Moves a file into `quarantine/` under a name made from its identity, and writes the reason beside it. The caller
@@ -102,7 +93,7 @@ impl Quarantine {
     async fn name_aside(&self, folder: &Dir, from: &str, label: &str) -> Result<String, Errno> {
         for number in 0..QUARANTINE_NAMES_MAX {
             let name = if number == 0 { label.to_owned() } else { format!("{label}-{number}") };
-            match self.disk.rename_to_free(folder, from, &self.folder, &name).await {
+            match self.base.disk.rename_to_free(folder, from, &self.folder, &name).await {
                 Ok(()) => return Ok(name),
                 Err(Errno::EXISTS) => {}
                 Err(errno) => return Err(errno),

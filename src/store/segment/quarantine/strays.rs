@@ -17,12 +17,12 @@ impl Quarantine {
         folder: &str,
         is_listed: impl Fn(&str) -> bool,
     ) -> Result<(), DiskError> {
-        let dir = match self.directory.segments().open_dir(folder).await {
+        let dir = match self.base.directory.segments().open_dir(folder).await {
             Err(Errno::NOT_FOUND) => return Ok(()),
             opened => opened.map_err(failed(Doing::Open, folder))?,
         };
         let is_stray =
-            |path: &RelativePath| !is_listed(path.as_str()) && self.inventory.id_at(path).is_none();
+            |path: &RelativePath| !is_listed(path.as_str()) && self.base.inventory.id_at(path).is_none();
         let mut has_moved = false;
         for names in dir.list().await.map_err(failed(Doing::List, folder))?.chunks(NAMES_IN_A_TURN) {
             let files =
@@ -31,10 +31,10 @@ impl Quarantine {
                 if !is_stray(&path) {
                     continue;
                 }
-                let _name = self.directory.lock_name(path.clone()).await;
+                let _name = self.base.directory.lock_name(path.clone()).await;
                 let found = look_at(&dir, path.name(), path.as_str()).await?;
                 if let Some(found) =
-                    found.filter(|found| is_stray(&path) && !self.inventory.is_landing(&path, found))
+                    found.filter(|found| is_stray(&path) && !self.base.inventory.is_landing(&path, found))
                 {
                     self.set_aside(&dir, &path, &found, &Why::Unknown(found)).await?;
                     has_moved = true;
@@ -42,6 +42,6 @@ impl Quarantine {
             }
             yield_now().await;
         }
-        if has_moved { self.directory.sync_folder(folder).await } else { Ok(()) }
+        if has_moved { self.base.directory.sync_folder(folder).await } else { Ok(()) }
     }
 }

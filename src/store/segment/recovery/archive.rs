@@ -9,64 +9,59 @@ use crate::store::segment::inventory::record::{Change, Record};
 use crate::store::segment::options::Ownership;
 use crate::store::segment::path::RelativePath;
 use crate::store::segment::permissions::attributes::Attributes;
+use crate::store::segment::store::Store;
 use crate::uring::Errno;
 
-use super::state::Reconciler;
-
-impl Reconciler {
-    /// Forgets the files of other programs that only their pins still hold.
-    ///
-    /// # Errors
-    /// A disk operation fails.
-    pub async fn forget_unnamed(&self) -> Result<(), DiskError> {
-        let folders = Folders::default();
-        let records = self.inventory.held().filter_map(|held| self.inventory.record(held.id));
-        for record in records.filter(|record| record.owner == Ownership::Engine) {
-            if self.directory.look_at_path(&record.path, &folders).await? != Some(record.identity) {
-                self.pins.forget_record(&record).await?;
-            }
+/// Forgets the files of other programs that only their pins still hold.
+///
+/// # Errors
+/// A disk operation fails.
+pub async fn forget_unnamed(store: &Store) -> Result<(), DiskError> {
+    let folders = Folders::default();
+    let records = store.inventory.held().filter_map(|held| store.inventory.record(held.id));
+    for record in records.filter(|record| record.owner == Ownership::Engine) {
+        if store.directory.look_at_path(&record.path, &folders).await? != Some(record.identity) {
+            store.pins.forget_record(&record).await?;
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Changes the attributes of held files in place, and records their new identities. Returns the files that failed.
-    ///
-    /// The caller runs no other operation meanwhile, and makes the attributes durable. After a crash before that, the
-    /// files are recognised by their content.
-    pub async fn change_attributes(
-        &self,
-        files: Vec<(SegmentId, Attributes)>,
-    ) -> Vec<(RelativePath, DiskError)> {
-        let mut failures = Vec::new();
-        for page in files.chunks(PAGE_ENTRIES_MAX) {
-            let mut changed = Vec::new();
-            for (record, wanted) in
-                page.iter().filter_map(|(id, wanted)| Some((self.inventory.record(*id)?, *wanted)))
-            {
-                match self.change_one(&record, wanted).await {
-                    Ok(record) => changed.push(record),
-                    Err(error) => failures.push((record.path, error)),
-                }
-            }
-            if let Err(error) =
-                self.inventory.append(changed.iter().cloned().map(Change::Put).collect()).await
-            {
-                failures.extend(changed.into_iter().map(|record| (record.path, error.clone())));
-            }
-        }
-        failures
-    }
-
-    async fn change_one(&self, record: &Record, wanted: Attributes) -> Result<Record, DiskError> {
-        let path = &record.path;
-        if let Some((file, _)) = self.directory.open_named(path, 0, false).await?
-            && identity_of(&file, path.as_str()).await? == record.identity
+/// Changes the attributes of held files in place, and records their new identities. Returns the files that failed.
+///
+/// The caller runs no other operation meanwhile, and makes the attributes durable. After a crash before that, the
+/// files are recognised by their content.
+pub async fn change_attributes(
+    store: &Store,
+    files: Vec<(SegmentId, Attributes)>,
+) -> Vec<(RelativePath, DiskError)> {
+    let mut failures = Vec::new();
+    for page in files.chunks(PAGE_ENTRIES_MAX) {
+        let mut changed = Vec::new();
+        for (record, wanted) in
+            page.iter().filter_map(|(id, wanted)| Some((store.inventory.record(*id)?, *wanted)))
         {
-            return Ok(Record {
-                identity: self.permissions.set_attributes(&file, wanted, path).await?,
-                ..record.clone()
-            });
+            match change_one(store, &record, wanted).await {
+                Ok(record) => changed.push(record),
+                Err(error) => failures.push((record.path, error)),
+            }
         }
-        Err(failed(Doing::Open, path)(Errno::NOT_FOUND))
+        if let Err(error) = store.inventory.append(changed.iter().cloned().map(Change::Put).collect()).await {
+            failures.extend(changed.into_iter().map(|record| (record.path, error.clone())));
+        }
     }
+    failures
+}
+
+async fn change_one(store: &Store, record: &Record, wanted: Attributes) -> Result<Record, DiskError> {
+    let path = &record.path;
+    if let Some((file, _)) = store.directory.open_named(path, 0, false).await?
+        && identity_of(&file, path.as_str()).await? == record.identity
+    {
+        return Ok(Record {
+            identity: store.permissions.set_attributes(&file, wanted, path).await?,
+            ..record.clone()
+        });
+    }
+    Err(failed(Doing::Open, path)(Errno::NOT_FOUND))
 }

@@ -7,7 +7,11 @@ pub(super) mod forget;
 mod recognise;
 pub(super) mod reconcile;
 pub(super) mod start;
-mod state;
 mod verify_found;
 
-pub use state::Reconciler;
+pub use archive::{change_attributes, forget_unnamed};
+pub use recognise::{
+    mark_occupied, recognise_beside_pin, recognise_recorded, recognise_suspect, recognise_wanted,
+};
+pub use reconcile::{reconcile, settle_to};
+pub(super) use start::{empty_checkpoints, find_pins, find_staged, look_at_records};

@@ -11,10 +11,9 @@ use crate::store::segment::hooks::Sabotage;
 use crate::store::segment::inventory::record::{InventoryDamage, Record};
 use crate::store::segment::inventory::table::RecordState;
 use crate::store::segment::private_names::{SegmentVersion, StagingName, is_captured, staging_name};
+use crate::store::segment::store::Store;
 
-use super::state::Reconciler;
-
-/// State that was found on opening, before the manifest is known. `Reconciler::reconcile` then decides about each
+/// State that was found on opening, before the manifest is known. `reconcile` then decides about each
 /// segment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recovery {
@@ -31,129 +30,127 @@ pub struct Recovery {
     pub strangers: Vec<String>,
 }
 
-impl Reconciler {
-    /// Reads `staging/`. Staged data is kept, a map without its data is removed, and interrupted removals and exchanges
-    /// are completed. If the disk refuses to complete one, its files stay as they are for the next start.
-    pub(in crate::store::segment) async fn find_staged(
-        &self,
-        recovery: &mut Recovery,
-    ) -> Result<(), DiskError> {
-        let folder = &self.staging.folder;
-        let mut maps = Vec::new();
-        let mut gone = Vec::new();
-        let mut swaps = Vec::new();
-        for name in folder.list().await.map_err(failed(Doing::List, "staging"))? {
-            match staging_name(&name.bytes).filter(|_| !name.is_dir) {
-                Some(StagingName::Data(version)) => {
-                    self.staging.note_staged(version);
-                }
-                Some(StagingName::Map(version)) => maps.push(version),
-                Some(StagingName::Gone(name)) => gone.push(name),
-                Some(StagingName::Swap(name)) => swaps.push(name),
-                None => recovery.strangers.push(stranger("staging", &name.bytes)),
+/// Reads `staging/`. Staged data is kept, a map without its data is removed, and interrupted removals and exchanges
+/// are completed. If the disk refuses to complete one, its files stay as they are for the next start.
+pub(in crate::store::segment) async fn find_staged(
+    store: &Store,
+    recovery: &mut Recovery,
+) -> Result<(), DiskError> {
+    let folder = &store.staging.folder;
+    let mut maps = Vec::new();
+    let mut gone = Vec::new();
+    let mut swaps = Vec::new();
+    for name in folder.list().await.map_err(failed(Doing::List, "staging"))? {
+        match staging_name(&name.bytes).filter(|_| !name.is_dir) {
+            Some(StagingName::Data(version)) => {
+                store.staging.note_staged(version);
+            }
+            Some(StagingName::Map(version)) => maps.push(version),
+            Some(StagingName::Gone(name)) => gone.push(name),
+            Some(StagingName::Swap(name)) => swaps.push(name),
+            None => recovery.strangers.push(stranger("staging", &name.bytes)),
+        }
+    }
+    for name in gone {
+        left(store.removal.end_removal(name).await);
+    }
+    for name in swaps {
+        left(store.lander.end_exchange(name).await);
+    }
+    recovery.staged = store.staging.staged();
+    for version in maps {
+        if !store.staging.has_staged(&version) {
+            let name = version.map();
+            folder.unlink(&name).await.map_err(failed(Doing::Unlink, name))?;
+        }
+    }
+    Ok(())
+}
+
+pub(in crate::store::segment) async fn find_pins(
+    store: &Store,
+    recovery: &mut Recovery,
+) -> Result<(), DiskError> {
+    let strangers = store.pins.list_names().await?;
+    recovery.strangers.extend(strangers.iter().map(|name| stranger("pins", &name.bytes)));
+    Ok(())
+}
+
+/// Removes the files that a checkpoint had linked or copied when its process ended. They are of no use any more.
+pub(in crate::store::segment) async fn empty_checkpoints(
+    store: &Store,
+    recovery: &mut Recovery,
+) -> Result<(), DiskError> {
+    let folder = &store.private_files.folder;
+    for name in folder.list().await.map_err(failed(Doing::List, "checkpoints"))? {
+        match std::str::from_utf8(&name.bytes) {
+            Ok(file) if is_captured(file) && !name.is_dir => {
+                folder.remove(file).await.map_err(failed(Doing::Unlink, file))?;
+            }
+            Ok(_) | Err(_) => recovery.strangers.push(stranger("checkpoints", &name.bytes)),
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a sample of the files is unchanged. If the disk was lost, moved or restored, most files have
+/// changed.
+async fn is_sample_unchanged(store: &Store) -> Result<bool, DiskError> {
+    let sample: Vec<Record> = {
+        let table = store.inventory.table();
+        let sampled = (store.disk.options.looks_first / LOOK_SAMPLE_SHARE).max(1);
+        let step = (table.len() / sampled).max(1);
+        table.after(None).step_by(step).map(|(record, _)| record.clone()).collect()
+    };
+    let found = store.files.look_at_all(&sample, &Folders::default()).await?;
+    Ok(sample.iter().zip(found).all(|(record, found)| found == Some(record.identity)))
+}
+
+/// Marks a record as held if its file is still the one that was verified. No content is read. The files of one page
+/// are checked while the core compares those of the page before.
+///
+/// A large store opens after a look at a sample. Whoever opens one of its files compares the metadata first, and
+/// `look_at_files` finds the changed ones that nobody opens.
+pub(in crate::store::segment) async fn look_at_records(
+    store: &Store,
+    recovery: &mut Recovery,
+) -> Result<(), DiskError> {
+    let count = store.inventory.table().len();
+    if count > store.disk.options.looks_first
+        && recovery.inventory_damage.is_none()
+        && is_sample_unchanged(store).await?
+    {
+        store.inventory.believe_all();
+        recovery.held = count;
+        return Ok(());
+    }
+    find_pins(store, recovery).await?;
+    let folders = Folders::default();
+    let mut last = None;
+    let pages = std::iter::from_fn(|| {
+        let table = store.inventory.table();
+        let page: Vec<Record> =
+            table.after(last).take(LOOK_NAMES_MAX).map(|(record, _)| record.clone()).collect();
+        last = Some(page.last()?.id);
+        Some(page)
+    });
+    let look = async |page: Vec<Record>| {
+        let found = store.files.look_at_all(&page, &folders).await?;
+        Ok::<_, DiskError>(page.into_iter().zip(found))
+    };
+    let mut looks = stream::iter(pages).map(look).buffered(LOOK_PAGES);
+    while let Some(looked) = looks.try_next().await? {
+        for (record, found) in looked {
+            let trusted = found.is_some() && store.disk.hooks.sabotaged(Sabotage::TrustChangedFile);
+            if found == Some(record.identity) || trusted {
+                store.inventory.set_standing(record.id, RecordState::Held);
+                recovery.held += 1;
+            } else {
+                recovery.suspects.push(record.id);
             }
         }
-        for name in gone {
-            left(self.removal.end_removal(name).await);
-        }
-        for name in swaps {
-            left(self.lander.end_exchange(name).await);
-        }
-        recovery.staged = self.staging.staged();
-        for version in maps {
-            if !self.staging.has_staged(&version) {
-                let name = version.map();
-                folder.unlink(&name).await.map_err(failed(Doing::Unlink, name))?;
-            }
-        }
-        Ok(())
     }
-
-    pub(in crate::store::segment) async fn find_pins(
-        &self,
-        recovery: &mut Recovery,
-    ) -> Result<(), DiskError> {
-        let strangers = self.pins.list_names().await?;
-        recovery.strangers.extend(strangers.iter().map(|name| stranger("pins", &name.bytes)));
-        Ok(())
-    }
-
-    /// Removes the files that a checkpoint had linked or copied when its process ended. They are of no use any more.
-    pub(in crate::store::segment) async fn empty_checkpoints(
-        &self,
-        recovery: &mut Recovery,
-    ) -> Result<(), DiskError> {
-        let folder = &self.private_files.folder;
-        for name in folder.list().await.map_err(failed(Doing::List, "checkpoints"))? {
-            match std::str::from_utf8(&name.bytes) {
-                Ok(file) if is_captured(file) && !name.is_dir => {
-                    folder.remove(file).await.map_err(failed(Doing::Unlink, file))?;
-                }
-                Ok(_) | Err(_) => recovery.strangers.push(stranger("checkpoints", &name.bytes)),
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether a sample of the files is unchanged. If the disk was lost, moved or restored, most files have
-    /// changed.
-    async fn is_sample_unchanged(&self) -> Result<bool, DiskError> {
-        let sample: Vec<Record> = {
-            let table = self.inventory.table();
-            let sampled = (self.disk.options.looks_first / LOOK_SAMPLE_SHARE).max(1);
-            let step = (table.len() / sampled).max(1);
-            table.after(None).step_by(step).map(|(record, _)| record.clone()).collect()
-        };
-        let found = self.files.look_at_all(&sample, &Folders::default()).await?;
-        Ok(sample.iter().zip(found).all(|(record, found)| found == Some(record.identity)))
-    }
-
-    /// Marks a record as held if its file is still the one that was verified. No content is read. The files of one page
-    /// are checked while the core compares those of the page before.
-    ///
-    /// A large store opens after a look at a sample. Whoever opens one of its files compares the metadata first, and
-    /// `look_at_files` finds the changed ones that nobody opens.
-    pub(in crate::store::segment) async fn look_at_records(
-        &self,
-        recovery: &mut Recovery,
-    ) -> Result<(), DiskError> {
-        let count = self.inventory.table().len();
-        if count > self.disk.options.looks_first
-            && recovery.inventory_damage.is_none()
-            && self.is_sample_unchanged().await?
-        {
-            self.inventory.believe_all();
-            recovery.held = count;
-            return Ok(());
-        }
-        self.find_pins(recovery).await?;
-        let folders = Folders::default();
-        let mut last = None;
-        let pages = std::iter::from_fn(|| {
-            let table = self.inventory.table();
-            let page: Vec<Record> =
-                table.after(last).take(LOOK_NAMES_MAX).map(|(record, _)| record.clone()).collect();
-            last = Some(page.last()?.id);
-            Some(page)
-        });
-        let look = async |page: Vec<Record>| {
-            let found = self.files.look_at_all(&page, &folders).await?;
-            Ok::<_, DiskError>(page.into_iter().zip(found))
-        };
-        let mut looks = stream::iter(pages).map(look).buffered(LOOK_PAGES);
-        while let Some(looked) = looks.try_next().await? {
-            for (record, found) in looked {
-                let trusted = found.is_some() && self.disk.hooks.sabotaged(Sabotage::TrustChangedFile);
-                if found == Some(record.identity) || trusted {
-                    self.inventory.set_standing(record.id, RecordState::Held);
-                    recovery.held += 1;
-                } else {
-                    recovery.suspects.push(record.id);
-                }
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 fn left(ended: Result<(), DiskError>) {

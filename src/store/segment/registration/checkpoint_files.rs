@@ -33,7 +33,7 @@ impl Registration {
         with_flat: bool,
     ) -> Result<Digested, DigestError> {
         {
-            let _name = self.directory.lock_name(path.clone()).await;
+            let _name = self.base.directory.lock_name(path.clone()).await;
             self.check_ours(path).await?;
         }
         let member = self.drafting.join([0]);
@@ -51,7 +51,7 @@ impl Registration {
         bytes_min: u64,
     ) -> Result<Option<String>, DiskError> {
         let link = async {
-            let folder = self.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+            let folder = self.base.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
             if look_at(&folder, path.name(), path.as_str()).await?.is_none_or(|found| found.bytes < bytes_min)
             {
                 return Ok(None);
@@ -98,7 +98,7 @@ impl Registration {
 
     async fn open_taken(&self, name: String, identity: Identity) -> Result<PinnedFile, DigestError> {
         let options = OpenOptions::default();
-        match self.disk.open_direct(&self.pins.folder, &name, identity.bytes, options).await {
+        match self.base.disk.open_direct(&self.pins.folder, &name, identity.bytes, options).await {
             Ok((file, direct)) => Ok(PinnedFile { file, direct, identity, name: Some(name) }),
             Err(errno) => {
                 self.pins.unlink_draft(Some(&name)).await;
@@ -109,12 +109,12 @@ impl Registration {
 
     /// Checks that a name is free, or belongs to a file that has landed there.
     async fn check_ours(&self, path: &RelativePath) -> Result<(), DigestError> {
-        let stat = match self.directory.folder_of(path).await {
+        let stat = match self.base.directory.folder_of(path).await {
             Ok(folder) => folder.stat_name(path.name()).await,
             Err(errno) => Err(errno),
         };
         match stat {
-            Ok(stat) if stat.kind == FileKind::Regular && self.inventory.is_ours(path, &stat.into()) => {
+            Ok(stat) if stat.kind == FileKind::Regular && self.base.inventory.is_ours(path, &stat.into()) => {
                 Ok(())
             }
             Ok(_) => Err(DigestError::Occupied),
@@ -126,7 +126,7 @@ impl Registration {
     /// Returns whether a segment's name is free, or has this file from an attempt that failed. A file that the engine
     /// has put there since is left to the engine.
     pub(super) async fn may_name(&self, want: &Want, file: &Identity) -> Result<bool, DiskError> {
-        let found = self.directory.look_at_path(&want.path, &Folders::default()).await?;
-        Ok(found.is_none_or(|found| found == *file && self.inventory.is_landing(&want.path, file)))
+        let found = self.base.directory.look_at_path(&want.path, &Folders::default()).await?;
+        Ok(found.is_none_or(|found| found == *file && self.base.inventory.is_landing(&want.path, file)))
     }
 }

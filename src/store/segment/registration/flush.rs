@@ -77,7 +77,7 @@ impl Registration {
     pub(super) fn may_be_unflushed(&self, stat: &Stat) -> bool {
         // A time in the future is from before the clock was set back.
         let is_older = |at| !(at..=Core::current().wall()).contains(&stat.born.unwrap_or(stat.modified));
-        let is_doubted = self.disk.reopened_at.is_some_and(is_older)
+        let is_doubted = self.base.disk.reopened_at.is_some_and(is_older)
             || self.unflushed.borrow().contains_key(&(stat.device, stat.inode));
         is_doubted && stat.bytes > 0
     }
@@ -122,7 +122,7 @@ impl Registration {
         let opened = async {
             let (folder, name) = match pin {
                 Some(pin) => (self.pins.folder.clone(), pin),
-                None => (self.directory.folder_of(path).await?, path.name()),
+                None => (self.base.directory.folder_of(path).await?, path.name()),
             };
             match direct {
                 true => Ok(open_past_cache(&folder, name).await?.map(|(file, _)| file)),
@@ -139,8 +139,13 @@ impl Registration {
         path: &RelativePath,
         expected: Identity,
     ) -> Result<Digest, DigestError> {
-        let hashing =
-            self.digests.tree_and_flat(file.clone(), file.is_direct(), path.as_str(), expected.bytes, false);
+        let hashing = self.base.digests.tree_and_flat(
+            file.clone(),
+            file.is_direct(),
+            path.as_str(),
+            expected.bytes,
+            false,
+        );
         let (tree, _) = hashing.await?;
         let found = identity_of(&file, path.as_str()).await?;
         if found == expected { Ok(tree.root) } else { Err(DigestError::Changed { expected, found }) }

@@ -26,7 +26,7 @@ impl Registration {
     /// Returns the list that an import has left for this very file.
     pub(super) async fn imported_list(&self, file: &File) -> Option<VerifiedChunks> {
         let folder =
-            Dir::open_root(&format!("{}/{IMPORTED_FOLDER}", self.disk.options.private)).await.ok()?;
+            Dir::open_root(&format!("{}/{IMPORTED_FOLDER}", self.base.disk.options.private)).await.ok()?;
         let stat = file.stat().await.ok()?;
         let name = imported_name(stat.inode, stat.bytes, [stat.modified, stat.born?]);
         let bytes = read_all(&folder.open(&name, OpenOptions::default()).await.ok()?, &name).await.ok()?;

@@ -65,19 +65,20 @@ impl Registration {
         // Content that is only in the page cache is flushed first. After a power cut, the engine may read its file
         // before this node has restored it from the log.
         // A known path needs its draft before that wait, because a removal of the older segment looks for drafts.
-        let is_new =
-            || is_busy && self.inventory.id_at(path).is_none() && !self.directory.is_name_locked(path);
-        let may_link = (was_written || is_new()) && !self.disk.are_links_refused();
+        let is_new = || {
+            is_busy && self.base.inventory.id_at(path).is_none() && !self.base.directory.is_name_locked(path)
+        };
+        let may_link = (was_written || is_new()) && !self.base.disk.are_links_refused();
         if may_link && !was_written {
             Box::pin(self.sync_content(&file, path, (digested.identity, digested.root))).await?;
         }
         if may_link && is_doubted {
             Box::pin(self.compare_with_disk(&file, path, None, (digested.identity, digested.root))).await?;
         }
-        let may_go_ahead = may_link && self.inventory.wait_for_flushes().await;
+        let may_go_ahead = may_link && self.base.inventory.wait_for_flushes().await;
         let Digested { root, identity, ref chunks, .. } = digested;
         let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name: None, is_synced: false };
-        self.directory.note_engine();
+        self.base.directory.note_engine();
         if may_go_ahead && is_new() {
             self.pins.claim_draft(path, draft);
             return Ok((
@@ -85,7 +86,7 @@ impl Registration {
                 Some(SmallFile { content, keeping: Some(Keeping::Pin(path.clone(), root)) }),
             ));
         }
-        let Some(name) = may_go_ahead.then(|| self.directory.try_lock_name(path)).flatten() else {
+        let Some(name) = may_go_ahead.then(|| self.base.directory.try_lock_name(path)).flatten() else {
             drop(draft);
             let durable = Box::pin(self.digest_with(path, with_flat)).await?;
             let small = (durable.root == digested.root).then_some(SmallFile { content, keeping: None });
@@ -107,7 +108,7 @@ impl Registration {
             Keeping::Task(task) => return task.await.unwrap_or_default(),
             Keeping::Pin(path, root) => (path, root),
         };
-        let _name = self.directory.lock_name(key.0.clone()).await;
+        let _name = self.base.directory.lock_name(key.0.clone()).await;
         if let Some(draft) = self.pins.take_unlinked(&key) {
             Box::pin(self.keep_small(&key.0, draft)).await;
         }
@@ -116,14 +117,14 @@ impl Registration {
     /// Reads and digests a small file. Returns `None` for any other file and any error, which `digest_file` names.
     async fn read_small(&self, path: &RelativePath, with_flat: bool, is_busy: bool) -> Option<Read> {
         let (file, SmallRead { stat, content, was_written }) =
-            self.directory.segments().read_small(path.as_str(), INLINE_FILE_BYTES_MAX, is_busy).await?;
+            self.base.directory.segments().read_small(path.as_str(), INLINE_FILE_BYTES_MAX, is_busy).await?;
         let identity = Identity::from(stat);
         if self.is_unflushed(&identity) {
             return None;
         }
         let len = stat.bytes;
         let mut chunk = [Digest::default()];
-        chunk_digests(self.disk.kernel(), &[&content], &mut chunk);
+        chunk_digests(self.base.disk.kernel(), &[&content], &mut chunk);
         let root = root_digest(len, &chunk);
         let chunks =
             ChunkList { len, chunks: chunk.to_vec() }.verify(root).expect("a list hashes to its root");
@@ -140,7 +141,7 @@ impl Registration {
     async fn keep_small(&self, path: &RelativePath, mut draft: UnregisteredFile) {
         let kept = async {
             let not_found = |errno| failed(Doing::Open, path)(errno);
-            let folder = self.directory.folder_of(path).await.map_err(not_found)?;
+            let folder = self.base.directory.folder_of(path).await.map_err(not_found)?;
             draft.name = self.pins.link_draft(&folder, path, &draft.identity).await.map_err(not_found)?;
             // A file without a second name cannot be opened again for a later flush.
             draft.is_synced = draft.name.is_none();
@@ -171,7 +172,7 @@ impl Registration {
             return None;
         }
         draft.file.link(&self.pins.folder, &name).await.ok()?;
-        self.inventory.set_pin(want.version(), true);
+        self.base.inventory.set_pin(want.version(), true);
         Some(UnregisteredFile { name: Some(name), ..draft })
     }
 

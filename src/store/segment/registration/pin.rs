@@ -89,7 +89,7 @@ impl Registration {
         readers: Option<&Semaphore>,
     ) -> Result<Digested, DigestError> {
         let member = self.drafting.join([0]);
-        let opening = readers.map(|_| self.digests.lanes().opening.join([0]));
+        let opening = readers.map(|_| self.base.digests.lanes().opening.join([0]));
         let cached = if readers.is_some() && !with_flat { self.keep_cached(path).await } else { None };
         let kept = match cached {
             Some(kept) => kept,
@@ -163,8 +163,8 @@ impl Registration {
     /// The file's content is not the segment's, the file changed since it was digested, a newer segment has the path,
     /// or a disk operation fails.
     pub async fn pin(&self, want: &Want) -> Result<(), PinError> {
-        let _name = self.directory.lock_name(want.path.clone()).await;
-        if self.inventory.is_held(want.id, want.root) {
+        let _name = self.base.directory.lock_name(want.path.clone()).await;
+        if self.base.inventory.is_held(want.id, want.root) {
             return Ok(());
         }
         // An attempt that failed may have created the pin already.
@@ -172,7 +172,9 @@ impl Registration {
         let draft = match made {
             Ok(Some(made)) => made,
             missing => match self.pins.take_draft(&want.path, want.root) {
-                Some(draft) if draft.is_unlinked() && self.inventory.id_at(&want.path) <= Some(want.id) => {
+                Some(draft)
+                    if draft.is_unlinked() && self.base.inventory.id_at(&want.path) <= Some(want.id) =>
+                {
                     match self.pin_unlinked(want, draft).await {
                         Some(draft) => draft,
                         None => Box::pin(self.digest_again(want)).await?,
@@ -214,7 +216,7 @@ impl Registration {
             self.pins.unlink_draft(draft.name.as_deref()).await;
             return Err(PinError::Changed { expected: draft.identity, found });
         }
-        if let Some(by) = self.inventory.id_at(&want.path).filter(|by| *by > want.id) {
+        if let Some(by) = self.base.inventory.id_at(&want.path).filter(|by| *by > want.id) {
             self.pins.unlink_draft(draft.name.as_deref()).await;
             return Err(PinError::Superseded { by });
         }
@@ -260,9 +262,9 @@ impl Registration {
     /// Opens the engine's file, and gives it a second name if it can have one.
     /// A digest of the engine is compared with what the disk has, so `from_disk` passes the page cache by.
     async fn keep(&self, path: &RelativePath, from_disk: bool) -> Result<PinnedFile, DigestError> {
-        self.directory.note_engine();
+        self.base.directory.note_engine();
         let not_found = |errno| failed(Doing::Open, path)(errno);
-        let folder = self.directory.folder_of(path).await.map_err(not_found)?;
+        let folder = self.base.directory.folder_of(path).await.map_err(not_found)?;
         let stat = folder.stat_name(path.name()).await.map_err(not_found)?;
         if stat.kind != FileKind::Regular {
             return Err(DigestError::NotRegular);
@@ -271,7 +273,7 @@ impl Registration {
         let linked = self.pins.link_draft(&folder, path, &identity).await.map_err(not_found)?;
         let pins = &self.pins.folder;
         let (within, at) = linked.as_deref().map_or((&folder, path.name()), |name| (pins, name));
-        let opened = self.disk.open_to_read(within, at, identity.bytes, !from_disk).await;
+        let opened = self.base.disk.open_to_read(within, at, identity.bytes, !from_disk).await;
         match opened {
             Ok((file, direct)) => Ok(PinnedFile { file, direct, identity, name: linked }),
             Err(errno) => {
@@ -285,14 +287,20 @@ impl Registration {
     /// times. Returns `None` for any other file and any error, which `keep` names.
     async fn keep_cached(&self, path: &RelativePath) -> Option<PinnedFile> {
         // A link by descriptor would not notice that a removal or a landing has taken the name away.
-        let is_new = || self.inventory.id_at(path).is_none() && !self.directory.is_name_locked(path);
-        if self.disk.are_links_refused() || !is_new() {
+        let is_new =
+            || self.base.inventory.id_at(path).is_none() && !self.base.directory.is_name_locked(path);
+        if self.base.disk.are_links_refused() || !is_new() {
             return None;
         }
-        self.directory.note_engine();
-        let (file, stat) =
-            self.directory.segments().open_with_stat(path.as_str(), OpenOptions::default()).await.ok()?;
-        if self.disk.goes_direct(stat.bytes) && !is_resident(&file, stat.bytes).await {
+        self.base.directory.note_engine();
+        let (file, stat) = self
+            .base
+            .directory
+            .segments()
+            .open_with_stat(path.as_str(), OpenOptions::default())
+            .await
+            .ok()?;
+        if self.base.disk.goes_direct(stat.bytes) && !is_resident(&file, stat.bytes).await {
             return None;
         }
         let identity = Identity::from(stat);
@@ -328,8 +336,13 @@ impl Registration {
             (chunks, None)
         } else {
             let _counted = Rc::clone(&self.digesting);
-            let digesting =
-                self.digests.tree_and_flat(file.clone(), direct, path.as_str(), expected.bytes, with_flat);
+            let digesting = self.base.digests.tree_and_flat(
+                file.clone(),
+                direct,
+                path.as_str(),
+                expected.bytes,
+                with_flat,
+            );
             let (tree, flat) = digesting.await?;
             let root = tree.root;
             (ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root"), flat)
@@ -342,7 +355,7 @@ impl Registration {
     /// is returned instead.
     async fn older_in_place(&self, want: &Want) -> Result<Option<Record>, DiskError> {
         let ours: Vec<Record> = {
-            let table = self.inventory.table();
+            let table = self.base.inventory.table();
             let recorded = table.at_path(&want.path).map(|(record, _)| record);
             let known = recorded.into_iter().chain(table.intents_at(&want.path));
             known.filter(|older| older.owner == Ownership::Ours && older.id < want.id).cloned().collect()
@@ -350,7 +363,7 @@ impl Registration {
         if ours.is_empty() || broken::is(Broken::NameLeft) {
             return Ok(None);
         }
-        let found = Box::pin(self.directory.look_at_path(&want.path, &Folders::default())).await?;
+        let found = Box::pin(self.base.directory.look_at_path(&want.path, &Folders::default())).await?;
         Ok(ours.into_iter().find(|older| found == Some(older.identity)))
     }
 
@@ -370,7 +383,7 @@ impl Registration {
             self.sync_draft(&draft.file, &want.path, (draft.identity, want.root)).await?;
         }
         if draft.chunks.chunk_count() > 1 {
-            self.digests.write_list(version, &draft.chunks).await?;
+            self.base.digests.write_list(version, &draft.chunks).await?;
         }
         // The engine may delete the file that has its name, but the pin remains. A restart finds an unrecorded file by
         // its pin. A checkpoint's file keeps the name that marks it as such until it has the segment's name.
@@ -397,7 +410,7 @@ impl Registration {
         // A draft with the name of the pin was opened by that name, or linked by its descriptor.
         let is_renamed = draft.name.as_ref() != Some(&pin);
         if !is_renamed {
-            self.inventory.set_pin(version, true);
+            self.base.inventory.set_pin(version, true);
         } else if let Some(name) = &draft.name
             && let Err(error) = Box::pin(self.pins.rename_pin(version, name)).await
         {
@@ -418,12 +431,12 @@ impl Registration {
         if draft.name.is_none() {
             // Without a pin, a name that a power cut takes would count as the engine's deletion.
             if self.custody.is_used() {
-                Box::pin(self.directory.keep_name(&want.path)).await?;
+                Box::pin(self.base.directory.keep_name(&want.path)).await?;
             }
             self.pins.hold_open(want.id, draft.file.clone());
         }
         if draft.chunks.chunk_count() > 1 {
-            Box::pin(self.digests.write_list(version, &draft.chunks)).await?;
+            Box::pin(self.base.digests.write_list(version, &draft.chunks)).await?;
         }
         let id = want.id;
         let root = want.root;
@@ -431,12 +444,12 @@ impl Registration {
         let path = want.path.clone();
         let record = Record { id, root, len, path, identity: draft.identity, owner: Ownership::Engine };
         if draft.is_synced {
-            self.inventory.append_later(record, &self.pins.folder_sync);
+            self.base.inventory.append_later(record, &self.pins.folder_sync);
         } else {
             if is_renamed {
                 Box::pin(self.drop_changed_link(want, &pin, draft.identity)).await?;
             }
-            self.inventory.append_unsynced(record, draft.file, self.pins.pin_folder());
+            self.base.inventory.append_unsynced(record, draft.file, self.pins.pin_folder());
         }
         Ok(())
     }

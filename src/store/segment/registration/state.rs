@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::base::ids::Digest;
+use crate::store::segment::base::Base;
 use crate::store::segment::custody::Custody;
-use crate::store::segment::digests::Digests;
-use crate::store::segment::directory::Directory;
-use crate::store::segment::disk::Disk;
 use crate::store::segment::disk::identity::Identity;
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::landing::Lander;
 use crate::store::segment::pins::Pins;
 use crate::store::segment::private_files::PrivateFiles;
@@ -21,10 +18,7 @@ type Unflushed = (Identity, Option<Digest>);
 
 /// Digests of an engine's files, and their way to a pin.
 pub struct Registration {
-    pub(super) disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) directory: Rc<Directory>,
-    pub(super) digests: Rc<Digests>,
+    pub(super) base: Rc<Base>,
     pub(super) pins: Rc<Pins>,
     pub(super) custody: Rc<Custody>,
     pub(super) private_files: Rc<PrivateFiles>,
@@ -38,22 +32,15 @@ pub struct Registration {
 }
 
 impl Registration {
-    #[expect(clippy::too_many_arguments, reason = "each argument is a lower part that this one calls")]
     pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        directory: &Rc<Directory>,
-        digests: &Rc<Digests>,
+        base: &Rc<Base>,
         pins: &Rc<Pins>,
         custody: &Rc<Custody>,
         private_files: &Rc<PrivateFiles>,
         lander: &Rc<Lander>,
     ) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            directory: Rc::clone(directory),
-            digests: Rc::clone(digests),
+            base: Rc::clone(base),
             pins: Rc::clone(pins),
             custody: Rc::clone(custody),
             private_files: Rc::clone(private_files),

@@ -18,7 +18,7 @@ impl Removal {
         gone: Gone,
     ) {
         // A record and a lock each keep the folder.
-        self.inventory.forget(record.id);
+        self.base.inventory.forget(record.id);
         drop(names);
         self.remove_folders(record.id, &record.path, gone).await;
     }
@@ -27,9 +27,9 @@ impl Removal {
     pub(super) async fn remove_folders(&self, id: SegmentId, path: &RelativePath, gone: Gone) {
         let is_object = self.disowned.borrow().contains(&id);
         // A user or an engine that has removed the file itself has left the folder on purpose.
-        let may_be_wanted = self.custody.is_used() || (!is_object && self.directory.may_have_engine());
+        let may_be_wanted = self.custody.is_used() || (!is_object && self.base.directory.may_have_engine());
         if (gone == Gone::File || !may_be_wanted) && !is_put_file(path.as_str()) {
-            self.directory.remove_empty_folders(path, is_object).await;
+            self.base.directory.remove_empty_folders(path, is_object).await;
         }
     }
 }

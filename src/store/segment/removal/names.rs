@@ -23,21 +23,21 @@ impl Removal {
             record.id < want.id && (is_given || self.pins.is_awaited(record.root))
         };
         let due: Vec<Record> =
-            self.inventory.table().in_the_way(&want.path).filter(is_due).cloned().collect();
+            self.base.inventory.table().in_the_way(&want.path).filter(is_due).cloned().collect();
         for record in due {
-            let _name = self.directory.lock_name(record.path.clone()).await;
-            if self.inventory.id_at(&record.path) != Some(record.id) {
+            let _name = self.base.directory.lock_name(record.path.clone()).await;
+            if self.base.inventory.id_at(&record.path) != Some(record.id) {
                 continue;
             }
-            let Some(folder) = self.directory.reachable_folder_of(&record.path).await? else { continue };
+            let Some(folder) = self.base.directory.reachable_folder_of(&record.path).await? else { continue };
             self.pins.pin_replaced(record.version(), &folder, &record.path).await;
             self.pins.pin_awaited(record.version(), &folder).await?;
             match record.owner {
                 Ownership::Ours => self.take_file(&record, None).await?,
                 Ownership::Engine => self.take_engine_file(&record).await?,
             };
-            self.inventory.append(vec![Change::Drop(record.id)]).await?;
-            self.digests.unlink_list(record.version()).await?;
+            self.base.inventory.append(vec![Change::Drop(record.id)]).await?;
+            self.base.digests.unlink_list(record.version()).await?;
         }
         Ok(())
     }
@@ -54,15 +54,15 @@ impl Removal {
         modified: UnixNanos,
     ) -> Result<(), DiskError> {
         let path = &want.path;
-        let _name = self.directory.lock_name(path.clone()).await;
+        let _name = self.base.directory.lock_name(path.clone()).await;
         self.pins.drop_pins(want.id).await?;
-        let Some(folder) = self.directory.reachable_folder_of(path).await? else { return Ok(()) };
+        let Some(folder) = self.base.directory.reachable_folder_of(path).await? else { return Ok(()) };
         let Some(found) = look_at(&folder, path.name(), path.as_str()).await? else { return Ok(()) };
         if found.inode != inode || found.modified > modified {
             return Ok(());
         }
         self.quarantine.set_aside(&folder, path, &found, &Why::Torn(found)).await?;
-        self.directory.sync_folder(path.folder()).await
+        self.base.directory.sync_folder(path.folder()).await
     }
 
     /// Takes the name of a segment's file away and keeps the file, because another path needs the name as a folder, or
@@ -74,22 +74,22 @@ impl Removal {
     pub async fn take_name(&self, id: SegmentId, at: LogIndex) -> Result<(), DiskError> {
         debug_assert!(id.index <= at, "entry {at} takes the name of the newer segment {id}");
         let Some(record) =
-            self.inventory.record(id).filter(|record| record.owner == Ownership::Ours && id.index <= at)
+            self.base.inventory.record(id).filter(|record| record.owner == Ownership::Ours && id.index <= at)
         else {
             return Ok(());
         };
-        let _name = self.directory.lock_name(record.path.clone()).await;
-        if self.inventory.record(id).is_none_or(|now| now != record) {
+        let _name = self.base.directory.lock_name(record.path.clone()).await;
+        if self.base.inventory.record(id).is_none_or(|now| now != record) {
             return Ok(());
         }
         let folder =
-            self.directory.folder_of(&record.path).await.map_err(failed(Doing::Open, &record.path))?;
+            self.base.directory.folder_of(&record.path).await.map_err(failed(Doing::Open, &record.path))?;
         if !self.pins.pin_version(&record, &folder).await? {
             return Err(failed(Doing::Link, &record.path)(Errno::NOT_FOUND));
         }
         self.pins.pin_awaited(record.version(), &folder).await?;
         self.take_file(&record, None).await?;
-        self.inventory.append(vec![Change::Drop(id)]).await?;
-        self.digests.unlink_list(record.version()).await
+        self.base.inventory.append(vec![Change::Drop(id)]).await?;
+        self.base.digests.unlink_list(record.version()).await
     }
 }

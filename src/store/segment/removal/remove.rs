@@ -51,7 +51,7 @@ impl Removal {
         let _claim = self.staging.give_up(id).await?;
         let was_open = self.pins.is_held_open(id);
         let gone = self.take_out(id, None, keeps_name).await?;
-        if self.disowned.borrow().contains(&id) && self.inventory.root_of(id).is_some() {
+        if self.disowned.borrow().contains(&id) && self.base.inventory.root_of(id).is_some() {
             // An object has taken the name meanwhile, and has left a pin.
             Box::pin(self.take_out(id, None, keeps_name)).await?;
         }
@@ -76,25 +76,26 @@ impl Removal {
 
     async fn take_out(&self, id: SegmentId, why: Option<Why>, keeps_name: bool) -> Result<Gone, DiskError> {
         self.lander.forget_landing(id);
-        let Some((record, was)) = self.inventory.table().known(id).map(|(record, was)| (record.clone(), was))
+        let Some((record, was)) =
+            self.base.inventory.table().known(id).map(|(record, was)| (record.clone(), was))
         else {
             self.pins.move_pins_to_trash(id).await?;
             self.pins.drop_pins(id).await?;
             return self.take_unfinished(id, why.as_ref()).await;
         };
-        let name = self.directory.lock_name(record.path.clone()).await;
-        if self.inventory.table().known(id).is_none_or(|(now, _)| *now != record) {
+        let name = self.base.directory.lock_name(record.path.clone()).await;
+        if self.base.inventory.table().known(id).is_none_or(|(now, _)| *now != record) {
             return Ok(Gone::Unknown); // the record was replaced while this call waited for the name's lock
         }
         if why.is_none() {
             self.remove_spoilt(&record).await?;
             self.trash.expect_record(&record, TrashCause::Deleted);
         }
-        self.inventory.set_standing(id, RecordState::Suspect);
+        self.base.inventory.set_standing(id, RecordState::Suspect);
         let is_owned =
-            (self.disk.options.is_owned)(record.path.as_str()) || is_put_file(record.path.as_str());
+            (self.base.disk.options.is_owned)(record.path.as_str()) || is_put_file(record.path.as_str());
         let removes =
-            self.directory.removes_engine_files() || is_owned || self.disowned.borrow().contains(&id);
+            self.base.directory.removes_engine_files() || is_owned || self.disowned.borrow().contains(&id);
         let gone = match record.owner {
             _ if keeps_name && !is_owned => Gone::Record,
             Ownership::Engine if removes && why.is_none() => self.take_engine_file(&record).await?,
@@ -105,7 +106,7 @@ impl Removal {
                 Err(error) => {
                     if why.is_none() {
                         // The file is still at its path. The next attempt to remove the segment finds it as it was.
-                        self.inventory.set_standing(id, was);
+                        self.base.inventory.set_standing(id, was);
                     }
                     return Err(error);
                 }
@@ -115,7 +116,7 @@ impl Removal {
             self.pins.move_pins_to_trash(id).await?;
         }
         if record.owner == Ownership::Engine && !is_owned {
-            self.directory.note_engine_folder(&record.path);
+            self.base.directory.note_engine_folder(&record.path);
         }
         if why.is_none() && record.owner == Ownership::Ours && (gone == Gone::File || !keeps_name) {
             self.release_folders(&record, [name], gone).await;
@@ -127,11 +128,11 @@ impl Removal {
     /// is the very file that was verified. Any other file is moved to quarantine.
     pub(super) async fn take_file(&self, record: &Record, why: Option<&Why>) -> Result<Gone, DiskError> {
         let path = record.path.as_str();
-        let folder = match self.directory.folder_of(&record.path).await {
+        let folder = match self.base.directory.folder_of(&record.path).await {
             Ok(folder) => folder,
             Err(errno) => {
                 absent::<()>(errno, Doing::Open, path)?;
-                return self.directory.keep_name(&record.path).await.map(|()| Gone::Record);
+                return self.base.directory.keep_name(&record.path).await.map(|()| Gone::Record);
             }
         };
         let name = record.path.name();
@@ -140,10 +141,10 @@ impl Removal {
             Some(_) | None => None,
         };
         let Some(found) = left else {
-            self.directory.keep_name(&record.path).await?;
+            self.base.directory.keep_name(&record.path).await?;
             return Ok(Gone::Record);
         };
-        let is_known = found == record.identity || self.inventory.is_known(&record.path, &found);
+        let is_known = found == record.identity || self.base.inventory.is_known(&record.path, &found);
         let unknown = Why::Unknown(found);
         match why.or((!is_known).then_some(&unknown)) {
             Some(why) => self.quarantine.set_aside(&folder, &record.path, &found, why).await?,
@@ -152,7 +153,7 @@ impl Removal {
                 self.take_known(&folder, &record.path, &found, gone).await?;
             }
         }
-        self.directory.sync_folder(record.path.folder()).await?;
+        self.base.directory.sync_folder(record.path.folder()).await?;
         Ok(Gone::File)
     }
 
@@ -162,13 +163,15 @@ impl Removal {
         if !is_hidden || self.pins.is_registered_again(record) {
             return Ok(());
         }
-        let Some(folder) = self.directory.reachable_folder_of(&record.path).await? else { return Ok(()) };
+        let Some(folder) = self.base.directory.reachable_folder_of(&record.path).await? else {
+            return Ok(());
+        };
         if let Some(found) = look_at(&folder, record.path.name(), record.path.as_str()).await?
             && found != record.identity
             && !self.is_of_another(record, &found).await?
         {
             folder.remove(record.path.name()).await.map_err(failed(Doing::Unlink, &record.path))?;
-            self.directory.sync_folder(record.path.folder()).await?;
+            self.base.directory.sync_folder(record.path.folder()).await?;
         }
         Ok(())
     }
@@ -176,7 +179,7 @@ impl Removal {
     /// Unlinks an engine's own file, if it is still the one that was registered. Any other file stays.
     pub(super) async fn take_engine_file(&self, record: &Record) -> Result<Gone, DiskError> {
         let path = record.path.as_str();
-        let Some(folder) = self.directory.reachable_folder_of(&record.path).await? else {
+        let Some(folder) = self.base.directory.reachable_folder_of(&record.path).await? else {
             return Ok(Gone::Record);
         };
         let found = look_at(&folder, record.path.name(), path).await?;
@@ -185,7 +188,7 @@ impl Removal {
         }
         let gone = GoneName::new(record.version(), &record.identity);
         self.take_known(&folder, &record.path, &record.identity, gone).await?;
-        self.directory.sync_folder(record.path.folder()).await?;
+        self.base.directory.sync_folder(record.path.folder()).await?;
         Ok(Gone::File)
     }
 
@@ -196,6 +199,7 @@ impl Removal {
             return Ok(false);
         }
         let is_landed = self
+            .base
             .inventory
             .table()
             .intents_at(&record.path)
@@ -242,7 +246,7 @@ impl Removal {
         if moved.as_ref().is_err_and(|error| error.errno.is_shortage()) {
             // The next attempt looks for the file under its path.
             let _else_the_next_start_finds_it =
-                self.disk.rename_to_free(staging, &gone, folder, path.name()).await;
+                self.base.disk.rename_to_free(staging, &gone, folder, path.name()).await;
         }
         let came = moved?;
         if came == Some(*found) {
@@ -250,13 +254,13 @@ impl Removal {
         }
         if let Some(came) = came
             && self.pins.is_proposed(&came).await?
-            && self.disk.rename_to_free(staging, &gone, folder, path.name()).await.is_ok()
+            && self.base.disk.rename_to_free(staging, &gone, folder, path.name()).await.is_ok()
         {
             return Ok(());
         }
         let aside = self.lander.set_exchanged_aside(&gone, path).await;
         if aside.is_err() {
-            let back = self.disk.rename_to_free(staging, &gone, folder, path.name()).await;
+            let back = self.base.disk.rename_to_free(staging, &gone, folder, path.name()).await;
             tracing::warn!(
                 target: log_target::SEGMENT,
                 %path,
@@ -274,12 +278,13 @@ impl Removal {
         let stat = staging.stat_name(&name).await.map_err(failed(Doing::Stat, &name))?;
         let found = Identity::from(stat);
         if stat.kind == FileKind::Regular && gone.means(&found) {
-            let record = self.inventory.table().known(gone.version().id).map(|(record, _)| record.clone());
+            let record =
+                self.base.inventory.table().known(gone.version().id).map(|(record, _)| record.clone());
             record.inspect(|record| self.trash.expect_record(record, TrashCause::Deleted));
             self.trash.move_to_trash(gone.version(), staging, &name).await?;
             return staging.remove(&name).await.map_err(failed(Doing::Unlink, &name));
         }
-        let whence = self.inventory.path_of(gone.version().id);
+        let whence = self.base.inventory.path_of(gone.version().id);
         self.quarantine.set_aside_from(staging, &name, &whence, &found, &Why::Unknown(found)).await
     }
 
@@ -287,15 +292,15 @@ impl Removal {
     async fn take_unfinished(&self, id: SegmentId, why: Option<&Why>) -> Result<Gone, DiskError> {
         let of_id = |intent: &&Record| intent.id == id;
         let paths: BTreeSet<RelativePath> =
-            self.inventory.table().intents().filter(of_id).map(|intent| intent.path.clone()).collect();
-        let names = self.directory.lock_names(paths).await;
+            self.base.inventory.table().intents().filter(of_id).map(|intent| intent.path.clone()).collect();
+        let names = self.base.directory.lock_names(paths).await;
         // The segment may have landed while this call waited for the name's lock.
-        let intents: Vec<Record> = self.inventory.table().intents().filter(of_id).cloned().collect();
+        let intents: Vec<Record> = self.base.inventory.table().intents().filter(of_id).cloned().collect();
         let mut gone = Gone::Unknown;
         for intent in &intents {
             match self.lander.recognise_landed(intent.clone(), &Folders::default()).await? {
                 Some(record) => gone = self.take_file(&record, why).await?,
-                None => self.directory.keep_name(&intent.path).await?,
+                None => self.base.directory.keep_name(&intent.path).await?,
             }
         }
         if let Some(intent) =

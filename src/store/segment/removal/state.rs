@@ -5,11 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::base::ids::SegmentId;
+use crate::store::segment::base::Base;
 use crate::store::segment::custody::Custody;
-use crate::store::segment::digests::Digests;
-use crate::store::segment::directory::Directory;
-use crate::store::segment::disk::Disk;
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::landing::Lander;
 use crate::store::segment::path::RelativePath;
 use crate::store::segment::pins::Pins;
@@ -19,10 +16,7 @@ use crate::store::segment::trash::ShardTrash;
 
 /// Removal of segments.
 pub struct Removal {
-    pub(super) disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) directory: Rc<Directory>,
-    pub(super) digests: Rc<Digests>,
+    pub(super) base: Rc<Base>,
     pub(super) trash: Rc<ShardTrash>,
     pub(super) quarantine: Rc<Quarantine>,
     pub(super) pins: Rc<Pins>,
@@ -37,12 +31,8 @@ pub struct Removal {
 }
 
 impl Removal {
-    #[expect(clippy::too_many_arguments, reason = "each argument is a lower part that this one calls")]
     pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        directory: &Rc<Directory>,
-        digests: &Rc<Digests>,
+        base: &Rc<Base>,
         trash: &Rc<ShardTrash>,
         quarantine: &Rc<Quarantine>,
         pins: &Rc<Pins>,
@@ -51,10 +41,7 @@ impl Removal {
         lander: &Rc<Lander>,
     ) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            directory: Rc::clone(directory),
-            digests: Rc::clone(digests),
+            base: Rc::clone(base),
             trash: Rc::clone(trash),
             quarantine: Rc::clone(quarantine),
             pins: Rc::clone(pins),
@@ -75,7 +62,7 @@ impl Removal {
     pub fn disown_object(&self, id: SegmentId, path: &str) {
         self.disown(id);
         if path.contains('/')
-            && self.inventory.table().held(id).is_none()
+            && self.base.inventory.table().held(id).is_none()
             && let Ok(path) = RelativePath::parse(path)
         {
             self.unheld.borrow_mut().insert(id, path);
@@ -90,6 +77,6 @@ impl Removal {
     /// Returns whether a path still has the file of a disowned segment.
     #[must_use]
     pub fn is_disowned_at(&self, path: &RelativePath) -> bool {
-        self.inventory.id_at(path).is_some_and(|id| self.disowned.borrow().contains(&id))
+        self.base.inventory.id_at(path).is_some_and(|id| self.disowned.borrow().contains(&id))
     }
 }

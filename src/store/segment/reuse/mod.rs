@@ -3,6 +3,6 @@
 
 mod handover;
 pub(super) mod share;
-mod state;
 
-pub use state::Reuse;
+pub use handover::{pin_from_content, stage_from_content};
+pub use share::{link_existing, link_spare, spare};

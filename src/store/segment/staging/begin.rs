@@ -31,7 +31,7 @@ use super::state::StagingArea;
 impl StagingArea {
     /// Creates an empty staging file in its final folder, or the nearest existing one, and moves it to `staging/`.
     async fn create_inheriting(&self, want: &Want) -> Result<(), Errno> {
-        let mut folder = self.directory.segments();
+        let mut folder = self.base.directory.segments();
         for at in upwards(want.path.folder()).filter(|at| !at.is_empty()) {
             if let Ok(found) = folder.open_dir(at).await {
                 folder = found;
@@ -72,7 +72,7 @@ impl StagingArea {
         let _room =
             self.space.grant(need, reach).await.map_err(|_| BeginError::DiskFull { needed: want.len })?;
         if !is_staged {
-            self.disk.hooks.reach(Step::Staged, Edge::Before).await;
+            self.base.disk.hooks.reach(Step::Staged, Edge::Before).await;
         }
         let (opened, claim) = match is_staged {
             true => (Box::pin(self.open_staged(&want)).await.map_err(BeginError::from), claim),
@@ -88,7 +88,7 @@ impl StagingArea {
             }
         } else {
             staging.is_exact.set(staging.will_be_exact());
-            self.disk.hooks.reach(Step::Staged, Edge::After).await;
+            self.base.disk.hooks.reach(Step::Staged, Edge::After).await;
         }
         staging.progressed();
         Ok(self.publish(staging))
@@ -98,13 +98,13 @@ impl StagingArea {
     /// the reserve. Larger parts stop before it.
     async fn room_of(&self, want: &Want, chunks: &VerifiedChunks, is_staged: bool) -> (Room, Reach) {
         let small = if is_cut_file(want.path.as_str()) { CHUNK_BYTES as u64 } else { INLINE_FILE_BYTES_MAX };
-        let is_repair = self.inventory.table().known(want.id).is_some();
+        let is_repair = self.base.inventory.table().known(want.id).is_some();
         let reach = match want.len <= small || is_repair {
             true => Reach::IntoReserve,
             false if is_part_file(want.path.as_str()) => Reach::BeforeReserve,
             false => Reach::ToReserve,
         };
-        let zeros = (chunks.chunk_count() > 1).then(|| zeros_digest(self.disk.options.kernel));
+        let zeros = (chunks.chunk_count() > 1).then(|| zeros_digest(self.base.disk.options.kernel));
         let holes = chunks.digests().iter().filter(|digest| Some(**digest) == zeros).count();
         let mut has = (holes * CHUNK_BYTES) as u64;
         if is_staged && self.space.reserve().is_some() {
@@ -139,7 +139,7 @@ impl StagingArea {
     /// Returns the chunk list that was kept with a staged version, so that a restart need not request it again. Returns
     /// `None` if there is no valid list.
     pub async fn staged_chunks(&self, want: &Want) -> Option<VerifiedChunks> {
-        self.digests.read_list(want.version()).await
+        self.base.digests.read_list(want.version()).await
     }
 
     /// Removes the staged data of a segment that the manifest has dropped, after a landing in progress has ended. The
@@ -174,7 +174,7 @@ impl StagingArea {
     /// Removes staged data of segments that are held. A crash during a landing can leave such data.
     pub async fn discard_useless(&self) {
         for version in
-            self.staged().into_iter().filter(|version| self.inventory.is_held(version.id, version.root))
+            self.staged().into_iter().filter(|version| self.base.inventory.is_held(version.id, version.root))
         {
             if let Err(error) = self.discard_staged(version.id).await {
                 tracing::debug!(
@@ -208,13 +208,13 @@ impl StagingArea {
     async fn open_staged(&self, want: &Want) -> Result<(File, bool), DiskError> {
         let name = want.version().to_string();
         let options = OpenOptions { write: true, ..OpenOptions::default() };
-        let mut opened = self.disk.open_direct(&self.folder, &name, want.len, options).await;
+        let mut opened = self.base.disk.open_direct(&self.folder, &name, want.len, options).await;
         // An earlier attempt may have given the file the mode of a segment that is read-only.
         if matches!(opened, Err(Errno(libc::EACCES)))
             && let Ok(file) = self.folder.open(&name, OpenOptions::default()).await
             && file.set_mode(0o600, None).await.is_ok()
         {
-            opened = self.disk.open_direct(&self.folder, &name, want.len, options).await;
+            opened = self.base.disk.open_direct(&self.folder, &name, want.len, options).await;
         }
         opened.map_err(failed(Doing::Open, &want.path))
     }
@@ -230,18 +230,18 @@ impl StagingArea {
             true => self.refuse_for_space(len),
             false => failed(Doing::Create, &want.path)(errno).into(),
         };
-        if !self.permissions.inherits_in_staging(want) {
+        if !self.base.permissions.inherits_in_staging(want) {
             Box::pin(self.create_inheriting(want)).await.map_err(refused)?;
             return Ok(Box::pin(self.open_staged(want)).await?);
         }
         // Other cores open the file again to write to it. None does so for a small object, which saves a chmod.
-        let mode = match len <= INLINE_FILE_BYTES_MAX && self.permissions.has_plain_object(&want.path) {
+        let mode = match len <= INLINE_FILE_BYTES_MAX && self.base.permissions.has_plain_object(&want.path) {
             true => 0o400,
-            false => self.permissions.staged_mode(want.id) | 0o600,
+            false => self.base.permissions.staged_mode(want.id) | 0o600,
         };
-        if self.disk.goes_direct(len) {
+        if self.base.disk.goes_direct(len) {
             match folder.create_with_mode(&name, true, room, mode).await {
-                Err(Errno::INVALID) => self.disk.note_direct_refused(),
+                Err(Errno::INVALID) => self.base.disk.note_direct_refused(),
                 created => return created.map(|file| (file, true)).map_err(refused),
             }
         }
@@ -262,7 +262,7 @@ impl StagingHandle {
         if staging.leaves_holes()
             && staging.file.stat().await.is_ok_and(|stat| stat.bytes >= staging.want.len)
         {
-            let zeros = zeros_digest(staging.area.disk.options.kernel);
+            let zeros = zeros_digest(staging.area.base.disk.options.kernel);
             let mut state = staging.state.borrow_mut();
             let holes = (0..).zip(staging.chunks.digests()).filter(|(_, digest)| **digest == zeros);
             holes.for_each(|(index, _)| state.written.insert(index));
@@ -326,7 +326,7 @@ impl Staging {
     }
 
     fn hash_in_place(&self, index: u32, buffer: &Buffer) {
-        if self.chunks.check(self.area.disk.options.kernel, index, buffer.filled()).is_ok() {
+        if self.chunks.check(self.area.base.disk.options.kernel, index, buffer.filled()).is_ok() {
             self.state.borrow_mut().written.insert(index);
         }
     }

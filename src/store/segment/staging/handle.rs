@@ -115,7 +115,7 @@ impl StagingHandle {
     /// # Errors
     /// The content is not that of the chunk. The buffer is returned.
     pub fn verify(&self, index: u32, buffer: Buffer) -> Result<VerifiedChunk, (WriteError, Buffer)> {
-        VerifiedChunk::of(self.0.area.disk.options.kernel, &self.0.chunks, index, buffer)
+        VerifiedChunk::of(self.0.area.base.disk.options.kernel, &self.0.chunks, index, buffer)
     }
 
     /// Verifies a buffer by the digest that the caller has computed while the content arrived.
@@ -208,7 +208,7 @@ impl StagingArea {
         &self,
         chunks: Vec<(&StagingHandle, VerifiedChunk)>,
     ) -> Vec<Result<(), WriteError>> {
-        let scheduler = self.disk.options.scheduler.clone();
+        let scheduler = self.base.disk.options.scheduler.clone();
         let count = chunks.len();
         let mark = |(landing, chunk): (&StagingHandle, VerifiedChunk)| {
             let marked = landing.0.mark(&chunk);

@@ -44,14 +44,14 @@ impl StagingHandle {
         let Staging { area, want, chunks, file, direct, .. } = &*self.0;
         let stat = file.stat().await.map_err(failed(Doing::Stat, &want.path))?;
         Ok(Outline {
-            private: area.disk.options.private.clone(),
+            private: area.base.disk.options.private.clone(),
             version: want.version(),
             path: want.path.as_str().to_owned(),
             direct: *direct,
             holes: self.0.leaves_holes(),
             file: (stat.device, stat.inode),
-            kernel: area.disk.options.kernel,
-            scheduler: area.disk.options.scheduler.clone(),
+            kernel: area.base.disk.options.kernel,
+            scheduler: area.base.disk.options.scheduler.clone(),
             chunks: Arc::new(chunks.clone()),
         })
     }

@@ -84,7 +84,7 @@ impl Staging {
         claim: Locked<SegmentId>,
     ) -> Self {
         let written = Bits::none(chunks.chunk_count());
-        let has_holes = has_holes(area.disk.options.kernel, &chunks);
+        let has_holes = has_holes(area.base.disk.options.kernel, &chunks);
         Self {
             area,
             want,
@@ -113,7 +113,7 @@ impl Staging {
     /// Returns the header of a map for the file in its current state.
     pub(in crate::store::segment) async fn map_head(&self) -> Result<MapHead, DiskError> {
         let stat = self.file.stat().await.map_err(failed(Doing::Stat, &self.want.path))?;
-        let moment = moment(self.area.disk.options.boot, &Identity::from(stat));
+        let moment = moment(self.area.base.disk.options.boot, &Identity::from(stat));
         Ok(MapHead { version: self.want.version(), len: self.want.len, moment })
     }
 
@@ -128,7 +128,7 @@ impl Staging {
         index: u32,
         buffer: Buffer,
     ) -> WithBuffer<WriteError> {
-        let _permit = self.area.disk.options.scheduler.bulk(self.span(index)).await;
+        let _permit = self.area.base.disk.options.scheduler.bulk(self.span(index)).await;
         self.put_admitted(index, buffer).await
     }
 
@@ -143,7 +143,7 @@ impl Staging {
         index: u32,
         buffer: Buffer,
     ) -> WithBuffer<WriteError> {
-        self.area.disk.hooks.reach(Step::Written, Edge::Before).await;
+        self.area.base.disk.hooks.reach(Step::Written, Edge::Before).await;
         let holes = self.leaves_holes();
         let (bytes, span) = self.spans(index);
         let (result, buffer) = write_chunk(&self.file, bytes, span, holes, index, buffer).await;
@@ -151,7 +151,7 @@ impl Staging {
             self.state.borrow_mut().written.insert(index);
             self.progressed();
         }
-        self.area.disk.hooks.reach(Step::Written, Edge::After).await;
+        self.area.base.disk.hooks.reach(Step::Written, Edge::After).await;
         self.state.borrow_mut().writing.retain(|other| *other != index);
         self.quiet.notify();
         let at = chunk_offset(index);
@@ -199,7 +199,7 @@ impl Staging {
         let sync = |file: File| async move {
             file.sync_segment().await.map_err(failed(Doing::SyncData, &self.want.path))
         };
-        if !self.area.disk.hooks.sabotaged(Sabotage::BitBeforeData) {
+        if !self.area.base.disk.hooks.sabotaged(Sabotage::BitBeforeData) {
             sync(self.file.clone()).await?;
         }
         self.write_list().await?;
@@ -248,7 +248,7 @@ impl Staging {
         if self.list_durable.get() || self.chunks.chunk_count() <= 1 {
             return Ok(());
         }
-        self.area.digests.write_list(self.want.version(), &self.chunks).await?;
+        self.area.base.digests.write_list(self.want.version(), &self.chunks).await?;
         self.list_durable.set(true);
         Ok(())
     }

@@ -6,14 +6,10 @@ use std::rc::{Rc, Weak};
 
 use crate::base::ids::{Digest, SegmentId};
 use crate::base::log_target;
-use crate::store::segment::digests::Digests;
-use crate::store::segment::directory::Directory;
-use crate::store::segment::disk::Disk;
+use crate::store::segment::base::Base;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
-use crate::store::segment::inventory::Inventory;
 use crate::store::segment::inventory::table::RecordState;
 use crate::store::segment::locks::{Locked, Locks};
-use crate::store::segment::permissions::Permissions;
 use crate::store::segment::private_names::SegmentVersion;
 use crate::store::segment::space::Space;
 use crate::store::segment::trash::ShardTrash;
@@ -25,11 +21,7 @@ use super::staging_file::Staging;
 
 /// Files of the segments that are on their way to a landing.
 pub struct StagingArea {
-    pub(super) disk: Rc<Disk>,
-    pub(super) inventory: Inventory,
-    pub(super) permissions: Rc<Permissions>,
-    pub(super) directory: Rc<Directory>,
-    pub(super) digests: Rc<Digests>,
+    pub(super) base: Rc<Base>,
     pub(super) trash: Rc<ShardTrash>,
     pub(super) space: Rc<Space>,
     /// The folder `staging/`.
@@ -45,23 +37,14 @@ pub struct StagingArea {
 }
 
 impl StagingArea {
-    #[expect(clippy::too_many_arguments, reason = "each argument is a lower part that this one calls")]
     pub(in crate::store::segment) fn new(
-        disk: &Rc<Disk>,
-        inventory: &Inventory,
-        permissions: &Rc<Permissions>,
-        directory: &Rc<Directory>,
-        digests: &Rc<Digests>,
+        base: &Rc<Base>,
         trash: &Rc<ShardTrash>,
         space: &Rc<Space>,
         folder: Dir,
     ) -> Self {
         Self {
-            disk: Rc::clone(disk),
-            inventory: inventory.clone(),
-            permissions: Rc::clone(permissions),
-            directory: Rc::clone(directory),
-            digests: Rc::clone(digests),
+            base: Rc::clone(base),
             trash: Rc::clone(trash),
             space: Rc::clone(space),
             folder,
@@ -79,7 +62,7 @@ impl StagingArea {
         listed: impl Iterator<Item = T>,
         key: impl Fn(&T) -> (SegmentId, Digest, &str),
     ) -> Vec<T> {
-        let table = self.inventory.table();
+        let table = self.base.inventory.table();
         let staged = self.staged.borrow();
         let mut known = table.after(None).peekable();
         let mut is_settled = |(id, root, path): (SegmentId, Digest, &str)| {
@@ -132,13 +115,13 @@ impl StagingArea {
         {
             tracing::debug!(target: log_target::SEGMENT, %errno, "the file system takes no mode");
         }
-        self.permissions.set_umask(umask);
+        self.base.permissions.set_umask(umask);
     }
 
     /// Returns whether the store has the file of a version, or is landing it.
     #[must_use]
     pub fn has_file_of(&self, version: SegmentVersion) -> bool {
-        let table = self.inventory.table();
+        let table = self.base.inventory.table();
         table.known(version.id).is_some() || table.is_pinned(&version) || self.claims.is_locked(&version.id)
     }
 
@@ -152,8 +135,8 @@ impl StagingArea {
         }
         self.staged.borrow_mut().remove(&version);
         self.distrusted.borrow_mut().remove(&version);
-        if self.inventory.table().known(version.id).is_none() {
-            self.digests.unlink_list(version).await?;
+        if self.base.inventory.table().known(version.id).is_none() {
+            self.base.digests.unlink_list(version).await?;
         }
         Ok(())
     }

@@ -39,14 +39,16 @@ impl StagingArea {
         let Some(claim) = claims.try_lock(&id).filter(|_| claims.len() <= LANDINGS_MAX) else {
             return Err(Box::new(one));
         };
-        let is_unnamed =
-            self.disk.options.whole_files == Some(FirstName::Final) && !self.disk.are_links_refused();
+        let is_unnamed = self.base.disk.options.whole_files == Some(FirstName::Final)
+            && !self.base.disk.are_links_refused();
         if !is_unnamed {
             self.staged.borrow_mut().insert(one.want.version());
         }
         let name = (!is_unnamed).then(|| one.want.version().to_string());
-        let (created, content) =
-            self.folder.create_whole(name.as_deref(), self.permissions.staged_mode(id), one.content).await;
+        let (created, content) = self
+            .folder
+            .create_whole(name.as_deref(), self.base.permissions.staged_mode(id), one.content)
+            .await;
         let Ok(file) = created else { return Err(Box::new(WholeSegment { content, ..one })) };
         let mut staging = Staging::new(Rc::clone(self), one.want, one.chunks, file, false, claim);
         staging.is_unnamed = is_unnamed;
@@ -63,10 +65,10 @@ impl StagingArea {
         want.len < SEGMENT_BYTES_DIRECT_MIN
             && (chunks.root(), chunks.len(), chunks.digest(0)) == (want.root, want.len, Some(*digest))
             && content.filled().len() as u64 == want.len
-            && self.inventory.table().at_path(&want.path).is_none()
+            && self.base.inventory.table().at_path(&want.path).is_none()
             && self.staged.borrow().range(SegmentVersion::all_of(want.id)).next().is_none()
-            && !self.permissions.is_occupied(want.id)
-            && self.permissions.inherits_in_staging(want)
+            && !self.base.permissions.is_occupied(want.id)
+            && self.base.permissions.inherits_in_staging(want)
     }
 }
 
@@ -81,7 +83,7 @@ impl Staging {
         self.area.staged.borrow_mut().insert(version);
         let linked = self.file.link(&self.area.folder, &version.to_string()).await;
         if linked.is_err_and(|errno| !errno.is_disk_full() && !errno.is_shortage()) {
-            self.area.disk.note_links_refused();
+            self.area.base.disk.note_links_refused();
         }
         linked.map(|()| false).map_err(failed(Doing::Link, &self.want.path))
     }
