@@ -23,6 +23,7 @@ const WITHIN: Nanos = Nanos::from_secs(30);
 /// Files that a restore has brought to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RestoredFiles {
     /// Shard of the files.
     pub shard: u32,
@@ -35,6 +36,7 @@ pub struct RestoredFiles {
 /// Verified content of an object, and what the manifest knew of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RestoredObject {
     /// Path of the object.
     pub path: String,

@@ -24,47 +24,64 @@ const LONG_REQUEST: Duration = Duration::from_secs(2);
 
 /// Endpoint of a node.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct S3Status {
+    /// URL of the endpoint.
     pub url: String,
-    /// Open uploads of this node's shards.
+    /// Number of open uploads in parts of this node's shards.
     pub uploads: u64,
-    /// Number of `S3Work::uploads` that a client has used in the last seconds.
+    /// Number of the uploads in `s3_work` that a client has used in the last 10 seconds.
     pub uploads_moving: u64,
+    /// Counters of the requests that clients have sent to this node.
     pub(crate) operations: Vec<OperationStatus>,
 }
 
 /// Work of the endpoint that a stop of the node would end.
 #[derive(Serialize, Deserialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct S3Work {
-    /// Age of the oldest request that moves.
+    /// Age of the oldest request that moves (docs/reference/s3.md#readiness-and-stops).
     pub oldest_request_millis: Option<u64>,
-    /// Only 0.1.19 has such uploads.
+    /// Open uploads that this node keeps alone. Only 0.1.19 has such uploads.
     pub uploads: Vec<UploadStatus>,
 }
 
 /// Open upload that one node keeps alone.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UploadStatus {
+    /// Name of the bucket.
     bucket: String,
+    /// Key of the upload.
     key: String,
+    /// Id of the upload.
     id: String,
+    /// Whether a client has used the upload in the last 10 seconds.
     pub is_moving: bool,
 }
 
 /// Requests of one operation that clients have sent to this node.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct OperationStatus {
+    /// Name of the operation, or `Refused`.
     pub(crate) operation: String,
+    /// Number of requests.
     pub requests: u64,
-    /// Requests that have failed because of the cluster.
+    /// Number of requests with a status of 5xx other than 501.
     pub failed: u64,
+    /// Errors by their code.
     pub(crate) errors: Vec<ErrorCount>,
+    /// Times until an answer begins.
     pub times: HistogramStatus,
 }
 
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ErrorCount {
+    /// S3's code of the error.
     pub code: String,
+    /// Number of answers with that code.
     pub count: u64,
 }
 

@@ -11,9 +11,10 @@ macro_rules! kinds {
     ($($(#[$doc:meta])* $variant:ident = $name:literal $severity:ident after $seconds:literal,)*) => {
         /// Kind of a [`Problem`](super::Problem). Later versions add kinds.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
         #[non_exhaustive]
         pub enum ProblemKind {
-            $($(#[$doc])* $variant,)*
+            $($(#[$doc])* #[cfg_attr(test, schemars(rename = $name))] $variant,)*
         }
 
         impl ProblemKind {
@@ -53,7 +54,7 @@ kinds! {
     MemberLost = "member_lost" Degraded after 0,
     /// A member is refused, because its version is too old for the cluster.
     MemberOutdated = "member_outdated" Degraded after 0,
-    /// This node cannot dial a member, and uses connections that the member opens.
+    /// This node cannot dial a member at the address in the message, and uses connections that the member opens.
     MemberNotDialable = "member_not_dialable" Degraded after 6,
     /// The node is in no cluster yet.
     NotFounded = "not_founded" Critical after 30,
@@ -61,7 +62,7 @@ kinds! {
     NotLifted = "not_lifted" Critical after 5,
     /// The cluster has removed the node, or has not added it.
     NotAMember = "not_a_member" Critical after 0,
-    /// The configuration names members that the cluster lacks.
+    /// The configuration names members that the cluster lacks. It is a notice unless the node is alone.
     MemberNotAdded = "member_not_added" Degraded after 3,
     /// The removal of the node has begun, and is neither completed nor cancelled.
     BeingRemoved = "being_removed" Degraded after 0,
@@ -69,21 +70,23 @@ kinds! {
     NotVoting = "not_voting" Degraded after 60,
     /// Members have another secret.
     SecretsDiffer = "secrets_differ" Degraded after 0,
-    /// A member runs as before a recovery of the cluster, or goes on from another one.
+    /// A member runs as before a recovery of the cluster, goes on from another one, or belongs to another founding.
     OtherGeneration = "other_generation" Degraded after 0,
-    /// The node has started, and its shards wait for the cluster's leader to confirm the placement.
+    /// The node has started, and its shards take no changes until the cluster's leader has confirmed the placement.
     PlacementUnconfirmed = "placement_unconfirmed" Degraded after 5,
     /// A shard was recovered, and this node's files of it are still those of the generation before.
     RecoveryWaits = "recovery_waits" Degraded after 5,
-    /// A shard was recovered without changes that this node had. The node keeps their files.
+    /// A shard was recovered without changes that this node had. The node keeps their files, and lists them.
     FilesOnlyHere = "files_only_here" Notice after 0,
-    /// The node's certificate ends soon, or has ended.
+    /// The node's certificate or one of its issuers ends soon, or has ended. It is a notice while peers accept the
+    /// certificate.
     CertificateEnds = "certificate_ends" Degraded after 0,
-    /// The node cannot use its configuration or a renewed certificate.
+    /// The node cannot use its configuration or a renewed certificate. It is a notice if changed keys only wait for a
+    /// restart.
     ConfigNotInForce = "config_not_in_force" Degraded after 0,
     /// A lease is on, and no node can use it, in the cluster or in one shard.
     LeaseVacant = "lease_vacant" Degraded after 10,
-    /// The writer of a directory should change, and waits for its last cut or for a successor.
+    /// The writer of a directory with markers should change, and waits for its last cut or for a successor.
     HandOverWaits = "hand_over_waits" Degraded after 20,
     /// The copies of a shard are not where the rules of placement want them.
     PlacementWaits = "placement_waits" Degraded after 60,
@@ -91,7 +94,8 @@ kinds! {
     NoMajority = "no_majority" Critical after 3,
     /// A pin of a shard is not obeyed, or breaks another rule.
     PinWaits = "pin_waits" Degraded after 5,
-    /// A shard is placed on this node, which cannot open it.
+    /// This node cannot open a shard, and runs its other shards
+    /// (docs/reference/damage-and-recovery.md#a-shard-that-cannot-be-opened).
     ShardUnopened = "shard_unopened" Degraded after 0,
     /// The node lacks files that were committed a while ago.
     ShardBehind = "shard_behind" Degraded after 60,
@@ -107,7 +111,7 @@ kinds! {
     FileUnchecked = "file_unchecked" Degraded after 0,
     /// A group has stopped on this node after a fault, such as a failed flush of its log.
     GroupStopped = "group_stopped" Degraded after 0,
-    /// The log of a group waits for space on the disk.
+    /// The log of a group waits for space on the disk, for descriptors or for memory.
     LogFull = "log_full" Degraded after 0,
     /// The log of a group is lost, or lacks entries that it had acknowledged. This node gives no vote there.
     LogBehind = "log_behind" Degraded after 3,
@@ -123,15 +127,18 @@ kinds! {
     FileLost = "file_lost" Critical after 0,
     /// No node has served a file yet, although one may have it.
     FileUnavailable = "file_unavailable" Degraded after 10,
-    /// A segment or the copy of a growing file cannot be written on this node.
+    /// A segment, a link, an empty folder or the copy of a growing file cannot be written on this node. Or the draft of
+    /// a put cannot be read or removed.
     FileBlocked = "file_blocked" Degraded after 3,
     /// A file on this node is damaged, and not repaired yet.
     FileDamaged = "file_damaged" Degraded after 3,
-    /// Fetching pauses, because the disk is full.
+    /// The disk is full up to its reserve, or a file does not fit. The node stores no new objects, takes no appends,
+    /// and fetching pauses.
     DiskFull = "disk_full" Degraded after 0,
-    /// This node keeps a copy that it should give up, because the other nodes lack some of its files.
+    /// This node keeps a copy that it should give up, because the other nodes lack some of its files, or a reader has
+    /// one pinned. Or the drafts of interrupted puts stay, because the shard takes no entry.
     CopyKept = "copy_kept" Notice after 5,
-    /// Voters lack a growing file, and a change of voters waits for it. or most voters lack one of this node's engine.
+    /// Voters lack a growing file, and a change of voters waits for it. Or most voters lack one of this node's engine.
     GrowingFileBehind = "growing_file_behind" Degraded after 5,
     /// A log cannot begin its next file, or cannot seal one that has ended.
     RotationWaits = "rotation_waits" Degraded after 10,
@@ -139,7 +146,7 @@ kinds! {
     AppendsSetAside = "appends_set_aside" Notice after 0,
     /// A large part of a watched directory has vanished, and the deletions wait for a confirmation.
     DeletionsHeld = "deletions_held" Degraded after 0,
-    /// Files of a watched directory are not registered.
+    /// Files of a watched directory, or their removals, are not registered. Or the cuts of a directory lack something.
     NotRegistered = "not_registered" Degraded after 5,
     /// The directory of a shard does not get the files of the last cut.
     CutNotLanded = "cut_not_landed" Degraded after 10,
@@ -147,28 +154,32 @@ kinds! {
     FilesSetAside = "files_set_aside" Notice after 0,
     /// The trash cannot keep what the node deletes.
     TrashFailing = "trash_failing" Notice after 0,
-    /// Traffic is plain beside certificates or without a permission, or a link is refused because it would be.
+    /// Traffic is plain beside certificates or without a permission, or a link is refused because it would be. It is a
+    /// notice on a root of level 19 (docs/reference/upgrades.md#plain-links).
     TlsUnused = "tls_unused" Degraded after 0,
     /// Peers refuse the node's certificate for another reason than its end.
     CertificateRefused = "certificate_refused" Degraded after 0,
     /// Lines of the log are dropped, because its reader does not take them.
     LogStalled = "log_stalled" Notice after 0,
-    /// A shard takes no writes for lack of space: on its writer, or on so many nodes that the rest are no majority.
+    /// A shard lacks space on so many nodes that the rest are no majority, and takes no writes. Or it lacks space on
+    /// its writer, which then takes only puts.
     ShardFull = "shard_full" Critical after 0,
     /// The last `ringway run` of a shard has failed or lost its node, and none has followed. The problem's node is the
     /// one on which the engine ran last.
     EngineMissing = "engine_missing" Critical after 5,
     /// The engine of a shard fails again and again on a node.
     EngineFailing = "engine_failing" Degraded after 0,
-    /// The clock of a node differs from the others by a minute or more. Only the verdict on the cluster has this kind.
+    /// The clock of a node differs from the others by a minute or more. Only the verdict has this kind, as a note.
     ClockDiffers = "clock_differs" Notice after 0,
-    /// A disk of the node has stopped to complete reads or writes.
+    /// A disk of the node has stopped to complete reads or writes (docs/reference/hosts.md#disks).
     DiskHangs = "disk_hangs" Degraded after 0,
-    /// This node cannot pass requests of S3 on to another one. It is critical for a shard whose buckets fail by that.
+    /// This node cannot pass requests of S3 on to another one (docs/reference/s3-port.md#between-the-nodes). It is
+    /// critical for a shard whose buckets fail by that.
     S3Unreachable = "s3_unreachable" Degraded after 0,
-    /// The nodes' files of access keys differ, or such a file has an id of the cluster's keys.
+    /// The nodes' files of access keys differ, or such a file has an id of the cluster's keys
+    /// (docs/reference/configuration.md#access-keys-of-s3).
     KeysDiffer = "keys_differ" Degraded after 0,
-    /// Objects or uploads of a bucket are due by its rules, and cannot be deleted.
+    /// Objects or uploads of a bucket are due by its rules, and cannot be deleted (docs/reference/s3.md#expiry).
     ExpiryWaits = "expiry_waits" Degraded after 30,
     /// A problem of the embedding program, or one of a kind that only a later version knows.
     Other = "other" Degraded after 0,

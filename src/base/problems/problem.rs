@@ -16,6 +16,7 @@ const NO_DESCRIPTORS: &str = "(os error 24)";
 /// Something that waits, is skipped or was given up on a node. Kind, shard, node and path identify the problem.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Problem {
     /// Kind of the problem.

@@ -4,6 +4,7 @@ use std::fmt;
 
 /// Severity of a [`Problem`](super::Problem). The order is from the least to the most urgent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename_all = "lowercase"))]
 pub enum Severity {
     /// Replication works. A person should look at the problem some time, as at files in a quarantine.
     Notice,

@@ -130,6 +130,7 @@ pub struct TransportStats {
 /// Payload that has left, by the way in which it was sent (D10). The four counts of bytes add up to the whole payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Sent {
     /// Bytes sent from the page cache by reference.
     pub bytes_by_reference: u64,

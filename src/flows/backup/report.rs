@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 /// Result of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct BackupReport {
-    /// Name of the backup.
+    /// Name of the backup: its time in UTC.
     pub backup: String,
     /// Number of the backup in its directory.
     pub number: u64,
@@ -38,6 +39,7 @@ pub struct BackupReport {
 
 /// Result of a restore.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct RestoreReport {
     /// Name of the backup.
@@ -70,6 +72,7 @@ pub struct RestoreReport {
 
 /// Backups of a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct BackupList {
     /// Backups, the oldest first.
@@ -80,6 +83,7 @@ pub struct BackupList {
 
 /// Backup in a listing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct BackupSummary {
     /// Name of the backup.
@@ -104,6 +108,7 @@ pub struct BackupSummary {
 
 /// Settings with which a cluster is founded that is like the one of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ClusterLayout {
     /// Number of the cluster's shards.
@@ -118,6 +123,7 @@ pub struct ClusterLayout {
 
 /// Result of reading all stored files again.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct BackupCheck {
     /// Number of stored files that the backups need.
@@ -134,6 +140,7 @@ pub struct BackupCheck {
 
 /// Shard or file that a backup or a restore lacks.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct BackupGap {
     /// Number of the shard.
@@ -148,6 +155,7 @@ pub struct BackupGap {
 
 /// Kind of reason for a [`BackupGap`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum GapKind {
@@ -164,6 +172,7 @@ pub enum GapKind {
 
 /// Growing file of a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct GrowingFile {
     /// Number of the shard.
@@ -174,6 +183,7 @@ pub struct GrowingFile {
 
 /// Remark about a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct BackupNote {
     /// Name of the backup.
@@ -184,6 +194,7 @@ pub struct BackupNote {
 
 /// Shard that is not restored yet, because the node does not hold it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ShardLeft {
     /// Number of the shard.

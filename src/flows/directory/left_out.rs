@@ -6,6 +6,7 @@ use std::fmt;
 /// Entry that the source has and does not replicate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct LeftOut {
     /// Path relative to the served directory, with unprintable bytes escaped.
@@ -17,6 +18,7 @@ pub struct LeftOut {
 /// Reason why a source does not replicate an entry. [`fmt::Display`] gives it in words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum LeftOutReason {
     /// A symbolic link.

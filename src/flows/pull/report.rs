@@ -70,6 +70,7 @@ impl PullRequest {
 /// Result of a completed pull.
 #[derive(Clone, PartialEq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PullOutcome {
     /// The report.
@@ -85,6 +86,7 @@ pub struct PullOutcome {
 /// Files that a pull would fetch and delete, in the order of their paths.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PullPlan {
     /// Files to fetch.
@@ -102,6 +104,7 @@ pub struct PullPlan {
 /// File that a pull would fetch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlannedFile {
     /// Path of the file.
@@ -130,6 +133,7 @@ pub struct PullProgress {
 /// Report of a completed pull.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PullReport {
     /// Number of files of the source.
     pub segments: u64,

@@ -14,13 +14,14 @@ use crate::store::segment::TrashCause;
 /// replaced version only if its very path or its segment is named.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(default))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TrashSelection {
     /// Paths of files or of folders, relative to the shard's directory. Empty for all.
     pub paths: BTreeSet<String>,
     /// Earliest time of the removal, in seconds since 1970.
     pub since: Option<u64>,
-    /// Id of one version, as [`TrashedFile::segment`] has it.
+    /// Id of one version, as the listing has it.
     pub segment: Option<String>,
     /// Whether a restore replaces other content that has the path now. Without it, the restore names such paths.
     pub overwrite: bool,

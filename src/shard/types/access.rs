@@ -12,6 +12,7 @@ pub struct Access(SecretSet);
 /// State of the access to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct AccessStatus {
     /// Rule for plain connections, `accept` or `require`. `None` if the node has no certificate.
@@ -25,6 +26,7 @@ pub struct AccessStatus {
 /// Connection without TLS.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlainConnection {
     /// Node at the other end. `None` for a peer that is no node.

@@ -5,6 +5,7 @@ use crate::base::buckets::{Life, LogClock, NotedRange};
 /// Version of a key, or of a bucket's record.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BucketVersion {
     /// Path in the shard.
     pub path: String,

@@ -23,6 +23,7 @@ pub struct RemovalOptions {
 /// Files that depend on one node, and other reasons why its copies cannot go yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct CopyReport {
     /// Number of the node.
@@ -46,6 +47,7 @@ pub struct CopyReport {
 /// File with too few good copies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct FileAtRisk {
     /// Number of the shard.

@@ -13,6 +13,7 @@ use crate::state::cluster::{
 /// State of the whole cluster, as one node has gathered it. The values are copies.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ClusterReport {
     /// Id of the cluster, in hexadecimal.
@@ -39,6 +40,7 @@ pub struct ClusterReport {
 /// Member of a cluster, with its duty and its health.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ClusterMember {
     /// Number of the node.
@@ -94,6 +96,7 @@ pub struct ClusterMember {
 /// Statistics of a storage engine, by its own account. Ringway passes them on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EngineStats {
     /// Use of the processors in per cent.
     pub cpu_percent: u64,
@@ -116,6 +119,7 @@ pub struct EngineStats {
 /// State of a lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct LeaseStatus {
     /// Work that the lease is for: `writer` or `compactor`.

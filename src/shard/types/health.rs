@@ -5,6 +5,7 @@ use crate::base::ids::{NodeId, ShardId};
 /// Health of a shard on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ShardHealth {
     /// Number of the shard.
@@ -12,7 +13,7 @@ pub struct ShardHealth {
     /// Time of the oldest verification of a segment here, in seconds since 1970. `None` if there is no segment, or if
     /// the node has just started.
     pub oldest_verification: Option<u64>,
-    /// Number of requested segments that were read again since the node started, and of those that still wait.
+    /// Number of segments that requested scrubs have read since the node started.
     pub scrubbed: u64,
     /// Segments whose requested scrub still waits.
     pub waiting: u64,
@@ -39,6 +40,7 @@ pub struct ShardHealth {
 /// Segment that was found damaged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct DamagedSegment {
     /// Id of the segment.
@@ -54,13 +56,14 @@ pub struct DamagedSegment {
 /// Result of a requested scrub.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ScrubReport {
     /// Number of segments that the request selected.
     pub segments: u64,
     /// Number of these that were not read within the time limit. Their scrub goes on.
     pub unread: u64,
-    /// Segments that were found damaged meanwhile, at most `limits::FINDINGS_MAX`.
+    /// Segments that were found damaged meanwhile, at most 1000.
     pub damaged: Vec<DamagedSegment>,
 }
 

@@ -131,6 +131,7 @@ impl From<NoAnswer> for MemberError {
 /// Connection state of a member, as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct HeardStatus {
     /// Id of the member.
@@ -150,9 +151,10 @@ pub struct HeardStatus {
 /// Level of a cluster: the formats and calls that its members rely on of each other.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ClusterLevel {
-    /// Level that the cluster has agreed on.
+    /// Level that the cluster has agreed on (docs/internals/formats.md#levels).
     pub level: u32,
     /// Highest level of this node's build.
     pub supported: u32,
@@ -164,11 +166,12 @@ pub struct ClusterLevel {
 /// Member that holds the level of its cluster back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct LowMember {
     /// Id of the node.
     pub node: u64,
-    /// Reason: its build is too old, or it does not answer.
+    /// Reason: its version is too old, it has plain links without a permission, or it does not answer.
     pub why: String,
 }
 

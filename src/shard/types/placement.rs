@@ -21,6 +21,7 @@ pub struct PlacementChange {
 /// Rules of placement, and the replicas of every shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlacementReport {
     /// Number of nodes that hold each shard. `None` if every node holds every shard.
@@ -40,6 +41,7 @@ pub struct PlacementReport {
 /// Shard with its replicas.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlacedShard {
     /// Number of the shard.
@@ -55,6 +57,7 @@ pub struct PlacedShard {
 /// Pin that keeps a shard on a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlacedPin {
     /// Number of the node.
@@ -68,6 +71,7 @@ pub struct PlacedPin {
 /// Replica of a shard on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlacedReplica {
     /// Number of the node.
@@ -79,6 +83,7 @@ pub struct PlacedReplica {
 /// Move of a shard's copies.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PlannedMove {
     /// Number of the shard.

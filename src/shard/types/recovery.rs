@@ -22,6 +22,7 @@ pub struct ShardRecoveryOptions {
 /// Report of the recovery of one shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ShardRecovery {
     /// Number of the shard.
@@ -41,6 +42,7 @@ pub struct ShardRecovery {
 /// Node with a log of a shard that has lost its majority.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ShardSurvivor {
     /// The node.
@@ -53,7 +55,7 @@ pub struct ShardSurvivor {
     pub committed: u64,
     /// Number of files that its manifest lists and that it lacks.
     pub missing: u64,
-    /// Paths of the first of these files.
+    /// Paths of the first 100 of these files.
     pub missing_paths: Vec<String>,
     /// Its copies of growing files.
     pub growing: Vec<SurvivingFile>,
@@ -62,6 +64,7 @@ pub struct ShardSurvivor {
 /// Copy of a growing file on a survivor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct SurvivingFile {
     /// Path of the file.

@@ -23,6 +23,7 @@ pub struct RefusedChange {
 /// State of a shard's registrar on a node. The first five figures are counted since the node started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RegistrarStatus {
     /// Changes that were put into the queue.
     pub enqueued: u64,

@@ -9,6 +9,7 @@ use crate::base::stats::Sent;
 /// Status of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeStatus {
     /// Number of the node.
     pub node: u64,
@@ -20,7 +21,7 @@ pub struct NodeStatus {
     pub address: String,
     /// Whether every shard is ready.
     pub ready: bool,
-    /// Reasons why the node is not ready, one on each line.
+    /// Reasons why the node is not ready.
     pub not_ready: Vec<String>,
     /// The node's cores.
     pub cores: Vec<CoreStatus>,
@@ -39,6 +40,7 @@ pub struct NodeStatus {
 /// Status of one core.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CoreStatus {
     /// Number of the core, from 0.
     pub core: u16,
@@ -51,7 +53,7 @@ pub struct CoreStatus {
     pub kernel: String,
     /// Capabilities that the core has looked for.
     pub findings: Vec<FindingStatus>,
-    /// Digest kernel in use.
+    /// Implementation of SHA-256 in use.
     pub digest: String,
     /// Number of buffers in the core's slab.
     pub buffers: u16,
@@ -71,6 +73,7 @@ pub struct CoreStatus {
 /// Status of a connection with another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConnectionStatus {
     /// Core that owns the connection.
     pub core: u16,
@@ -80,7 +83,7 @@ pub struct ConnectionStatus {
     pub address: String,
     /// Class of the connection: `control` or `bulk`.
     pub class: String,
-    /// Whether this node dialled the connection.
+    /// Whether this node dialled the connection. A call-back counts on neither side.
     pub dialled: bool,
     /// Number of open streams.
     pub streams: u64,
@@ -100,6 +103,7 @@ pub struct ConnectionStatus {
 /// Capability of a core's ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FindingStatus {
     /// Name of the capability.
     pub name: String,
@@ -112,6 +116,7 @@ pub struct FindingStatus {
 /// Status of a Raft group on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GroupStatus {
     /// Number of the group. Group 0 is the cluster's, and shard s has group s + 1.
     pub group: u32,
@@ -134,6 +139,7 @@ pub struct GroupStatus {
 /// Status of a shard on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ShardStatus {
     /// Number of the shard.
     pub shard: u32,
@@ -168,7 +174,7 @@ pub struct ShardStatus {
     pub unavailable: Vec<UnavailableStatus>,
     /// Reason why nothing is fetched at present, if that is so.
     pub paused: Option<String>,
-    /// Payload bytes received since the node started.
+    /// Payload bytes received since the node started, with those of small files in the log.
     pub bytes_fetched: u64,
     /// Number of these bytes that other cores of the node have received and written.
     pub bytes_lent: u64,
@@ -206,6 +212,7 @@ pub struct ShardStatus {
 /// Segment that no source could serve yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnavailableStatus {
     /// Id of the segment.
     pub segment: String,
@@ -218,6 +225,7 @@ pub struct UnavailableStatus {
 /// Member of the cluster, as one node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MemberStatus {
     /// Number of the member.
     pub node: u64,
@@ -225,12 +233,8 @@ pub struct MemberStatus {
     pub address: String,
     /// Incarnation of the member's data root, in hexadecimal. Empty while the cluster group has not recorded it.
     pub incarnation: String,
-    /// Role of the member:
-    /// - `voter`
-    /// - `promotable`, until the member votes
-    /// - `non_voter`
-    /// - `leaving`, while a group still has a removed member
-    /// - empty, before the cluster is founded
+    /// Role of the member: `voter`, `promotable` until it votes, `non_voter`, or `leaving` while a group still has a
+    /// removed member. Empty before the cluster is founded.
     pub role: String,
     /// Whether the member votes in the cluster group.
     pub voter: bool,
@@ -241,6 +245,7 @@ pub struct MemberStatus {
 /// Membership of a node in one Raft group, as last committed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SeatStatus {
     /// Number of the group. Group 0 is the cluster's, and shard s has group s + 1.
     pub group: u32,
@@ -256,6 +261,7 @@ pub struct SeatStatus {
 /// Segment of a manifest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SegmentStatus {
     /// Id of the segment: log index and ordinal.
     pub segment: String,

@@ -11,6 +11,7 @@ use crate::net::transfer::{Failure, LimitFigures, Unavailable};
 /// Lag of one shard on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LagStatus {
     /// Number of log entries that are committed and not installed.
     pub entries: u64,
@@ -23,6 +24,7 @@ pub struct LagStatus {
 /// Counters of one shard's checkpoints since the node started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CheckpointStatus {
     /// Number of registered checkpoints.
     pub made: u64,
@@ -44,6 +46,7 @@ impl From<&CheckpointStats> for CheckpointStatus {
 /// Counters of one shard's transfers since the node started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TransferStatus {
     /// Number of segments that entered the fetch plan.
     pub planned: u64,
@@ -93,6 +96,7 @@ pub struct TransferStatus {
 /// Counters of the walks through one shard's manifest since the node started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WalkStatus {
     /// Number of completed walks.
     pub walks: u64,
@@ -115,6 +119,7 @@ pub struct WalkStatus {
 /// Counters of the traffic between this node and another one, for one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerStatus {
     /// Id of the other node.
     pub node: u64,
@@ -140,6 +145,7 @@ pub struct PeerStatus {
 /// Counters of the batches that a node proposed for one shard since it started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ProposalStatus {
     /// Number of batches by outcome: `committed`, `refused`, `not_taken`, `unknown`, `failed`.
     pub outcomes: Vec<CountStatus>,
@@ -150,6 +156,7 @@ pub struct ProposalStatus {
 /// Counters of one core's connections since the node started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TransportStatus {
     /// Number of connections by event: `dialled`, `dial_failed`, `accepted`, and so on.
     pub events: Vec<CountStatus>,
@@ -170,6 +177,7 @@ pub struct TransportStatus {
 /// Limit in bytes per second, of a node or of one of its shards.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RateStatus {
     /// Shard to which the limit applies; `None` if it applies to the whole node.
     pub shard: Option<u32>,
@@ -184,6 +192,7 @@ pub struct RateStatus {
 /// Counters of one limit for one purpose of transfer. They count since the node started, while the limit is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WorkStatus {
     /// Purpose of the transfer.
     pub work: String,
@@ -202,6 +211,7 @@ pub struct WorkStatus {
 /// Count of one kind of event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CountStatus {
     /// Kind of the event, in a word.
     pub what: String,
@@ -212,6 +222,7 @@ pub struct CountStatus {
 /// Histogram of durations.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HistogramStatus {
     /// Upper bound of each bucket, in microseconds. The last bucket has no bound and is not listed.
     pub bounds_micros: Vec<u64>,

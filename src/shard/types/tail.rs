@@ -223,6 +223,7 @@ pub struct TailBytes {
 /// State of a growing file on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TailStatus {
     /// Number of the shard.
@@ -253,6 +254,7 @@ pub struct TailStatus {
 /// Progress of one replica of a growing file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TailReplica {
     /// Id of the node.
@@ -266,6 +268,7 @@ pub struct TailReplica {
 /// Reader of growing files on one node, as of its last request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TailReader {
     /// Number of the shard.
@@ -285,11 +288,12 @@ pub struct TailReader {
 /// Growing files of a shard on one node, and their readers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ShardTails {
     /// Growing files.
     pub tails: Vec<TailStatus>,
-    /// Readers on this node.
+    /// Readers on this node, each as of its last request.
     pub readers: Vec<TailReader>,
     /// Holders of the shard, if this node does not have it. The lists are then empty.
     #[cfg_attr(feature = "serde", serde(skip))]
@@ -299,6 +303,7 @@ pub struct ShardTails {
 /// End up to which a growing file belongs to a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct GrowingEnd {
     /// Path of the file.

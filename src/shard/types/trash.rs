@@ -13,6 +13,7 @@ const NAMED_MAX: usize = 1000;
 /// Version of a file that nodes have removed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TrashedFile {
     /// Shard of the file.
@@ -44,6 +45,7 @@ pub struct TrashedFile {
 /// Files in the trashes of all members that have answered.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TrashListing {
     /// Files in the order of their segments' ids.
@@ -61,6 +63,7 @@ pub struct TrashListing {
 /// Member whose trash could not be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct UnaskedNode {
     /// Id of the member.
@@ -72,6 +75,7 @@ pub struct UnaskedNode {
 /// Result of a restore from the trash.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TrashRestored {
     /// Number of files that the call has brought back.
@@ -95,6 +99,7 @@ pub struct TrashRestored {
 /// File that a restore has not brought back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct NotRestored {
     /// Path of the file.

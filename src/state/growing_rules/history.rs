@@ -19,6 +19,7 @@ pub struct Term {
 /// content.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TailPlace {
     /// Epoch of the writer.
     pub epoch: u64,

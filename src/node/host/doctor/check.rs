@@ -9,10 +9,11 @@ use crate::uring::{Core, Errno, Probe};
 /// Grade of a host in one check.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "lowercase"))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum CheckStatus {
     /// The host offers everything that Ringway can use.
     Good,
-    /// A node works, but could be faster. `HostCheck::change` says how.
+    /// A node works, but could be faster. The check's `change` says how.
     Slower,
     /// A node does not work on this host.
     Bad,
@@ -23,6 +24,7 @@ pub enum CheckStatus {
 /// Result of one check of a host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HostCheck {
     /// Name of the check.
     pub name: String,

@@ -18,6 +18,7 @@ const PUT_LABEL: &str = "ringway.put";
 /// Reason why a node has removed a file. A trash that lacks space drops the files in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum TrashCause {
     /// A newer version has taken the path, or a compaction has replaced the file.

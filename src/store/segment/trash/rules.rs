@@ -40,6 +40,7 @@ impl Default for TrashRules {
 /// Size of a node's trash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TrashStatus {
     /// Time for which a file stays, in seconds. 0 if the node has no trash.
