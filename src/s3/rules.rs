@@ -137,7 +137,7 @@ impl Key {
         let bytes: [u8; 29] = ring::rand::generate(&ring::rand::SystemRandom::new())
             .map_err(|_| io::Error::other("the system gives no random bytes"))?
             .expose();
-        let digits = hex::encode(&bytes);
+        let digits = hex::encode(bytes);
         Ok(Self {
             id: format!("RW{}", digits[..18].to_uppercase()),
             secret: digits[18..].to_owned(),

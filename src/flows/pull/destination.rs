@@ -59,7 +59,7 @@ impl Destination {
         let archive = !listing.entries.is_empty();
         if archive {
             store.directory.leave_folders_alone();
-            recovery::forget_unnamed(&store).await.map_err(|error| refused(&error))?;
+            recovery::forget_unnamed(store).await.map_err(|error| refused(&error))?;
         }
         let (mut have, mut want, gone) = sort_out(store, listed);
         recognise(store, &mut have, &mut want).await?;
@@ -171,9 +171,9 @@ async fn recognise(store: &Store, have: &mut Files, want: &mut Files) -> Result<
         .peekable();
     while wants.peek().is_some() {
         for wanted in
-            recovery::mark_occupied(&store, &Vec::from_iter(wants.by_ref().take(PAGE_ENTRIES_MAX))).await
+            recovery::mark_occupied(store, &Vec::from_iter(wants.by_ref().take(PAGE_ENTRIES_MAX))).await
         {
-            if recovery::recognise_wanted(&store, wanted).await.map_err(|error| refused(&error))? {
+            if recovery::recognise_wanted(store, wanted).await.map_err(|error| refused(&error))? {
                 known.push(wanted.id);
             }
         }

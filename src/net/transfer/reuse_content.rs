@@ -27,7 +27,7 @@ impl ContentLookup {
     /// Answers for the other shards on a core, without any I/O.
     pub fn answer<'a>(self, stores: impl Iterator<Item = &'a Store> + Clone) {
         let find =
-            |(root, len): &(Digest, u64)| stores.clone().find_map(|store| reuse::spare(&store, *root, *len));
+            |(root, len): &(Digest, u64)| stores.clone().find_map(|store| reuse::spare(store, *root, *len));
         let found: Vec<_> = self.contents.iter().map(find).collect();
         // A shard that has stopped waiting fetches the content.
         let _given_up = self.answer.try_send(found);

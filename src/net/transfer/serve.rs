@@ -345,7 +345,7 @@ impl Holdings {
         match self {
             Self::Store(store) => match (store.record(id), store.staging.partial(id, root)) {
                 (None, Some(partial)) => Ok(Open::Partial(partial, Rc::clone(store), id, root)),
-                (None, None) => match healing::open_damaged(&store, id, root).await {
+                (None, None) => match healing::open_damaged(store, id, root).await {
                     Some((file, chunks)) => Ok(Open::Damaged(file, chunks, store.kernel())),
                     None => Box::pin(store.pins.open_kept(id, root))
                         .await

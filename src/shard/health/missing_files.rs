@@ -23,7 +23,7 @@ impl Health {
         until: Nanos,
     ) -> Result<MissingFiles, DiskError> {
         let store = &self.replica.store;
-        healing::reopen_directory(&store, !paths.is_empty()).await?;
+        healing::reopen_directory(store, !paths.is_empty()).await?;
         let mut done = MissingFiles::default();
         let mut left = paths;
         let mut fetched = BTreeSet::new();

@@ -130,7 +130,7 @@ impl Replication {
         if root_of(store.kernel(), content) == want.root {
             store.private_files.pin_content(SegmentVersion { id: want.id, root: want.root }, content).await?;
         } else if rescue.past.life().is_some() {
-            reuse::pin_from_content(&store, &want).await?;
+            reuse::pin_from_content(store, &want).await?;
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ async fn stream(store: &Store, segment: &Segment) -> bool {
 }
 
 async fn lands_from_draft(store: &Store, segment: &Segment) -> bool {
-    match reuse::stage_from_content(&store, &segment.want).await {
+    match reuse::stage_from_content(store, &segment.want).await {
         Ok(Some(landing)) => landing.land().await.is_ok(),
         Ok(None) | Err(_) => false,
     }

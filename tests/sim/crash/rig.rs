@@ -217,7 +217,7 @@ async fn linked(store: &Store, segment: Segment, ledger: &SharedLedger) {
 
 /// Shares content that the store has, and lands it under a new name.
 pub async fn link(store: &Store, want: &Want) -> Result<Option<(Landed, Option<Shared>)>, LinkError> {
-    match reuse::link_existing(&store, want).await? {
+    match reuse::link_existing(store, want).await? {
         None => Ok(None),
         Some(Sharing::Renamed(landed)) => Ok(Some((landed, None))),
         Some(Sharing::Staged(landing, shared)) => {

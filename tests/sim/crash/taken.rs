@@ -31,7 +31,7 @@ async fn start(store: &Store, made: &Segment, is_listed: bool) {
     let is_wanted = is_listed && store.inventory.id_at(&want.path).is_some();
     let wanted = is_wanted.then(|| want.clone());
     let listed = |one| is_listed && one == want.id;
-    recovery::settle_to(&store, wanted, LogIndex(u64::MAX), listed).await.expect("sound");
+    recovery::settle_to(store, wanted, LogIndex(u64::MAX), listed).await.expect("sound");
     if is_listed {
         store.registration.pin(want).await.expect("the draft is there");
     }
