@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, fs, io};
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, Nanos};
 use crate::base::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
 use crate::base::log_target;
@@ -23,6 +24,7 @@ use crate::handles::shard::Shard;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::shard::types::reply::NoAnswer;
 use crate::state::growing_rules::is_log_file;
+use crate::uring::Errno;
 
 /// Rule by which a file counts as sealed.
 pub enum SealRule {
@@ -92,6 +94,21 @@ pub enum DirectoryScanError {
         changes: usize,
     },
 }
+
+impl Classified for DirectoryScanError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Read(error) => ErrorKind::of_io(error),
+            Self::Restless | Self::TooLarge { .. } => ErrorKind::Conflict,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(DirectoryScanError);
 
 impl DirectoryAdapter {
     /// Returns an adapter for the directory of a shard. It begins with the paths that the manifest has on this node. A
@@ -492,6 +509,22 @@ pub enum CommitError {
         bytes: u64,
     },
 }
+
+impl Classified for CommitError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Cut(error) => error.kind(),
+            Self::Change(error) => error.kind(),
+            Self::MassDeletion { .. } => ErrorKind::Conflict,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(CommitError);
 
 #[cfg(test)]
 mod tests {

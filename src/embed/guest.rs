@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use super::builder::{Builder, core_of};
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Nanos;
 use crate::base::limits::GUEST_SLICE_DEFAULT;
 use crate::handles::engine::{Engine, Hosts};
@@ -16,7 +17,7 @@ use crate::node::state::core_parts::CoreParts;
 use crate::node::state::request::Request;
 use crate::shard::types::error::OpenError;
 use crate::shard::types::reply::{NoAnswer, Replier, Reply, reply};
-use crate::uring::{Guest, Hosting, MailReceiver, MailSender, Priority};
+use crate::uring::{Errno, Guest, Hosting, MailReceiver, MailSender, Priority};
 
 /// Node prepared for executors of the embedder.
 #[derive(Debug)]
@@ -91,6 +92,18 @@ pub struct GuestError {
     #[source]
     pub error: io::Error,
 }
+
+impl Classified for GuestError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::of_io(&self.error)
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(GuestError);
 
 /// State that passes from core to core while a node is opened. The cores open one after the other: the first one
 /// creates the root's identity, and the others read it. If the baton is dropped on its way, the node stops.

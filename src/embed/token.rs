@@ -3,6 +3,7 @@
 
 use ring::hmac;
 
+use crate::base::error::convertible;
 use crate::net::auth::Secret;
 use crate::shard::types::error::OpenError;
 
@@ -39,14 +40,18 @@ pub enum TokenRight {
 }
 
 /// Reason why a token is refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
     /// The token does not come from the cluster's secret.
+    #[error("the token does not come from the cluster's secret")]
     Unknown,
     /// The token's time is over.
+    #[error("the token has ended")]
     Ended,
 }
+
+convertible!(TokenError, Unauthorized);
 
 /// Beginning of every limited token.
 const LIMITED: &str = "ringway";

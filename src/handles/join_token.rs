@@ -16,6 +16,7 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::Zeroize;
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{ClusterId, NodeId, hex_decode};
 use crate::handles::admin::EngineAdmin;
 use crate::net::auth::Secret;
@@ -89,6 +90,18 @@ pub enum JoinRefused {
     #[error("the answer to the join token cannot be read: it was changed on its way")]
     Unreadable,
 }
+
+impl Classified for JoinRefused {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Malformed => ErrorKind::InvalidInput,
+            Self::Foreign | Self::Expired | Self::Unreadable => ErrorKind::Unauthorized,
+            Self::NotReady => ErrorKind::Unavailable,
+        }
+    }
+}
+
+convertible!(JoinRefused);
 
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];

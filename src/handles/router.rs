@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::engine::Engine;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::duties::send::send;
 use crate::node::state::request::ask_control;
@@ -89,6 +90,19 @@ pub enum RouteError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
 }
+
+impl Classified for RouteError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::TooLarge => ErrorKind::InvalidInput,
+            Self::NotCoordinator { .. } | Self::Here => ErrorKind::Conflict,
+            Self::NoNode { .. } | Self::Failed { .. } | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::OutcomeUnknown => ErrorKind::OutcomeUnknown,
+        }
+    }
+}
+
+convertible!(RouteError);
 
 /// Router of one engine. Clones share their counters.
 #[derive(Clone, Debug)]

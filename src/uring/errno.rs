@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::base::error::{Classified, Error};
+
 /// An error number of Linux (errno(3)).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 #[error("{}", std::io::Error::from_raw_os_error(self.0))]
@@ -59,6 +61,15 @@ impl Errno {
     /// A signal interrupted the call before it did anything.
     pub const INTERRUPTED: Self = Self(libc::EINTR);
 
+    /// Returns the number in an error or in one of its sources.
+    pub(crate) fn behind(error: &(dyn std::error::Error + 'static)) -> Option<Self> {
+        std::iter::successors(Some(error), |error| error.source()).find_map(|error| {
+            let of_std = error.downcast_ref::<std::io::Error>().and_then(Classified::errno);
+            let of_common = error.downcast_ref::<Error>().and_then(Error::errno);
+            of_std.or(of_common).map(Self).or(error.downcast_ref().copied())
+        })
+    }
+
     /// Whether the disk, or the caller's quota, is full.
     #[must_use]
     pub fn is_disk_full(self) -> bool {
@@ -100,6 +111,12 @@ impl fmt::Debug for Errno {
 impl From<Errno> for std::io::Error {
     fn from(errno: Errno) -> Self {
         Self::from_raw_os_error(errno.0)
+    }
+}
+
+impl From<Errno> for Error {
+    fn from(errno: Errno) -> Self {
+        std::io::Error::from(errno).into()
     }
 }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use crate::base::error::convertible;
 use crate::base::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
 use crate::base::limits::{
     CORES_MAX, ELECTION_MAX_DEFAULT, ELECTION_MIN_DEFAULT, HEARTBEAT_DEFAULT, NODES_MAX, SHARDS_MAX,
@@ -198,6 +199,8 @@ pub enum ConfigError {
         folder: PathBuf,
     },
 }
+
+convertible!(ConfigError, Config);
 
 impl Default for CoreConfig {
     fn default() -> Self {

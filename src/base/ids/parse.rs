@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use super::{ClusterId, Digest, SegmentId};
+use crate::base::error::convertible;
 
 /// Error of parsing an id.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -12,6 +13,8 @@ pub struct ParseIdError {
     /// Form that the text should have.
     pub expected: &'static str,
 }
+
+convertible!(ParseIdError, InvalidInput);
 
 macro_rules! parsed {
     ($($name:ident by $parse:ident: $expected:literal;)+) => {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::s3::S3Part;
 use crate::base::config::ConfigError;
+use crate::base::error::convertible;
 use crate::daemon::address::AddressError;
 use crate::daemon::host::NotBuilt;
 use crate::daemon::units;
@@ -245,6 +246,8 @@ pub enum FileError {
     #[error("{path}: {source}")]
     Config { path: PathBuf, source: ConfigError },
 }
+
+convertible!(FileError, Config);
 
 impl FileError {
     pub(super) fn value(path: &Path, key: &'static str, given: impl ToString, wanted: &'static str) -> Self {

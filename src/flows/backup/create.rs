@@ -220,7 +220,7 @@ fn hold_with_growing<'a>(
             Ok(held) => held,
             Err(error @ NodeError::Unauthorized(_)) => return Err(error.into()),
             // Silence may be that of this shard's holders alone.
-            Err(error @ (NodeError::Unreachable(_) | NodeError::Unavailable(_) | NodeError::Refused(_))) => {
+            Err(error) => {
                 return Ok(Err(BackupGap::new(shard.0, None, GapKind::Unavailable, error)));
             }
         };

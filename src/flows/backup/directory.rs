@@ -272,9 +272,7 @@ pub(super) fn refuse_url(dir: &Path) -> Result<(), BackupError> {
             && scheme.chars().all(|one| one.is_ascii_alphanumeric() || "+-.".contains(one))
     };
     match text.trim_start().split_once("://") {
-        Some((scheme, _)) if is_scheme(scheme) => Err(BackupError::Request {
-            why: format!("{text} is a URL; give a directory, and copy that with a tool such as rclone"),
-        }),
+        Some((scheme, _)) if is_scheme(scheme) => Err(BackupError::Url { given: text.to_string() }),
         Some(_) | None => Ok(()),
     }
 }

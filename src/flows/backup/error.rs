@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
-use super::report::{BackupCheck, BackupGap, BackupReport, RestoreReport};
+use super::report::{BackupCheck, BackupGap, BackupReport, GapKind, RestoreReport};
+use crate::base::error::{Classified, ErrorKind, convertible};
+use crate::uring::Errno;
 
 /// Error of a backup, a check or a restore. Work that was done in part is an error too, which has the report.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +31,12 @@ pub enum BackupError {
     Request {
         /// Reason, and what to do.
         why: String,
+    },
+    /// A URL was given in place of a directory.
+    #[error("{given} is a URL; give a directory, and copy that with a tool such as rclone")]
+    Url {
+        /// The URL.
+        given: String,
     },
     /// The directory or a document cannot be used, or the backup does not fit the cluster.
     #[error("{path}: {why}")]
@@ -57,6 +65,28 @@ pub enum BackupError {
     },
 }
 
+impl Classified for BackupError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Node(error) => error.kind(),
+            Self::PartlyRestored(report) => kind_of(report),
+            Self::Disk { error, .. } => ErrorKind::of_io(error),
+            Self::Incomplete(_) => ErrorKind::Incomplete,
+            Self::Damaged(_) => ErrorKind::Damaged,
+            Self::NoShard(_) => ErrorKind::Unavailable,
+            Self::Url { .. } => ErrorKind::InvalidInput,
+            Self::Unusable { .. } => ErrorKind::Config,
+            Self::Request { .. } | Self::Busy { .. } => ErrorKind::Conflict,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(BackupError);
+
 /// Error of a request to the node that is backed up or restored. Each variant has the message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -73,7 +103,23 @@ pub enum NodeError {
     /// The node refuses the request.
     #[error("{0}")]
     Refused(String),
+    /// The disk of the node, or those of a majority, are full.
+    #[error("{0}")]
+    DiskFull(String),
 }
+
+impl Classified for NodeError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Unreachable(_) | Self::Unavailable(_) => ErrorKind::Unavailable,
+            Self::Unauthorized(_) => ErrorKind::Unauthorized,
+            Self::DiskFull(_) => ErrorKind::DiskFull,
+            Self::Refused(_) => ErrorKind::Conflict,
+        }
+    }
+}
+
+convertible!(NodeError);
 
 impl BackupError {
     pub(super) fn disk(path: &Path) -> impl Fn(io::Error) -> Self {
@@ -89,7 +135,7 @@ impl NodeError {
     /// Returns the message of an error that concerns one shard or file. Any other error ends the whole run.
     pub(super) fn limited(self) -> Result<String, BackupError> {
         match self {
-            Self::Unavailable(why) | Self::Refused(why) => Ok(why),
+            Self::Unavailable(why) | Self::Refused(why) | Self::DiskFull(why) => Ok(why),
             Self::Unreachable(_) | Self::Unauthorized(_) => Err(BackupError::Node(self)),
         }
     }
@@ -101,6 +147,22 @@ fn first_of(mut all: impl Iterator<Item = String>) -> String {
     match all.count() {
         0 => first,
         others => format!("{first} (and {others} more)"),
+    }
+}
+
+/// Returns the kind of the worst reason why a restore is incomplete.
+fn kind_of(report: &RestoreReport) -> ErrorKind {
+    let has = |kind: GapKind| report.failed.iter().any(|gap| gap.kind == kind);
+    if has(GapKind::Damaged) || !report.maybe_newer.is_empty() {
+        ErrorKind::Damaged
+    } else if has(GapKind::DiskFull) {
+        ErrorKind::DiskFull
+    } else if has(GapKind::Unavailable) {
+        ErrorKind::Unavailable
+    } else if report.failed.is_empty() {
+        ErrorKind::Incomplete
+    } else {
+        ErrorKind::Conflict
     }
 }
 

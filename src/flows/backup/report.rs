@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::error::ErrorKind;
+
 /// Result of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -165,6 +167,8 @@ pub enum GapKind {
     Damaged,
     /// The path has other content.
     Occupied,
+    /// The disk of the node or of the directory is full.
+    DiskFull,
     /// The node or the directory refuses the file, or the reason is one of a later version.
     #[serde(other)]
     Refused,
@@ -201,6 +205,13 @@ pub struct ShardLeft {
     pub shard: u32,
     /// Nodes that hold the shard.
     pub nodes: Vec<u64>,
+}
+
+impl GapKind {
+    /// Returns the kind for a file or a shard that a disk or the node has refused with an error of this kind.
+    pub(super) fn of_refusal(kind: ErrorKind) -> Self {
+        if kind == ErrorKind::DiskFull { Self::DiskFull } else { Self::Refused }
+    }
 }
 
 impl BackupGap {

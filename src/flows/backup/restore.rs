@@ -17,6 +17,7 @@ use super::settings::Settings;
 use super::target::RestoreTarget;
 use super::writer::flush_path;
 use crate::base::buckets::{bucket_of, describes_bucket};
+use crate::base::error::Classified;
 use crate::base::ids::ShardId;
 use crate::base::problems::{Action, ProblemKind, Tools, advice};
 use crate::flows::backup::claims;
@@ -250,7 +251,7 @@ impl<'a> Restore<'a> {
                 if let Some(Attributes { modified, .. }) = Attributes::among(&entry.labels)
                     && let Err(error) = placer.date_folder(&named(part, entry), modified)
                 {
-                    self.fail(part.shard, entry, GapKind::Refused, error);
+                    self.fail(part.shard, entry, GapKind::of_refusal(Classified::kind(&error)), error);
                 }
             }
         }
@@ -286,8 +287,11 @@ impl<'a> Restore<'a> {
                 continue;
             };
             if let Err(error) = placer.place_shape(&format!("{folder}{}", entry.path), shape, &|_| false) {
-                let kind =
-                    if matches!(error, PlaceError::Occupied) { GapKind::Occupied } else { GapKind::Refused };
+                let kind = if matches!(error, PlaceError::Occupied) {
+                    GapKind::Occupied
+                } else {
+                    GapKind::of_refusal(error.kind())
+                };
                 self.fail(shard, entry, kind, format!("in {}, {error}", dir.display()));
             }
         }
@@ -327,8 +331,8 @@ impl<'a> Restore<'a> {
             nodes = holders_elsewhere(target, shard)?;
             if nodes.is_none() {
                 let BackupError::Node(error) = error else { return Err(error) };
-                let is_refused = matches!(error, NodeError::Refused(_));
-                let kind = if is_refused { GapKind::Refused } else { GapKind::Unavailable };
+                let is_refused = matches!(error, NodeError::Refused(_) | NodeError::DiskFull(_));
+                let kind = if is_refused { GapKind::of_refusal(error.kind()) } else { GapKind::Unavailable };
                 self.report.failed.push(BackupGap::new(shard.0, None, kind, error.limited()?));
                 return Ok(());
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::error::NodeError;
 use super::source::{unavailable, unreachable};
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind};
 use crate::base::ids::{Digest, Nanos, ShardId};
 use crate::base::problems::Tools;
 use crate::handles::engine::Engine;
@@ -185,7 +186,9 @@ fn node_error<'a>(error: ChangeError, path: &dyn Fn(usize) -> Option<&'a str>) -
     if let ChangeError::Refused { ordinal: Some(at), why } = &error {
         return NodeError::Refused(format!("{}: {why}", path(*at as usize).unwrap_or_default()));
     }
-    let is_passing =
-        error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::DiskFull { .. });
+    if error.kind() == ErrorKind::DiskFull {
+        return NodeError::DiskFull(error.to_string());
+    }
+    let is_passing = error.is_retryable() || error == ChangeError::Stopped;
     if is_passing { unavailable(error) } else { NodeError::Refused(error.to_string()) }
 }

@@ -2,6 +2,8 @@
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
+use crate::base::error::convertible;
+
 /// Patterns that choose files by their relative paths. `*` and `?` match within a name, `**` also across folders. A
 /// pattern without a `/` matches names at any depth. A folder that matches selects everything in it.
 #[derive(Debug)]
@@ -54,6 +56,8 @@ pub struct PatternError {
     /// Explanation.
     pub why: String,
 }
+
+convertible!(PatternError, InvalidInput);
 
 /// Compiles patterns. Each one matches a path, and everything below it if the path is a folder.
 fn set(patterns: &[String]) -> Result<GlobSet, PatternError> {

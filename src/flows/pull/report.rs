@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Nanos;
 use crate::base::limits::SOURCE_BUSY_MAX;
 use crate::flows::directory::left_out::LeftOut;
@@ -254,6 +255,26 @@ pub enum PullError {
         address: SocketAddr,
     },
 }
+
+impl Classified for PullError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Plain { .. } | Self::Pattern(_) => ErrorKind::InvalidInput,
+            Self::Secret { .. } => ErrorKind::Config,
+            Self::Refused { .. } => ErrorKind::Unauthorized,
+            Self::Blocked { .. } | Self::EmptySource { .. } => ErrorKind::Conflict,
+            Self::OldSource { .. } => ErrorKind::Unsupported,
+            Self::Unreachable { .. } | Self::Busy { .. } => ErrorKind::Unavailable,
+            Self::DiskFull => ErrorKind::DiskFull,
+            Self::Interrupted => ErrorKind::Interrupted,
+            Self::List { .. } | Self::Dest { .. } | Self::Incomplete { .. } | Self::Ring { .. } => {
+                ErrorKind::Other
+            }
+        }
+    }
+}
+
+convertible!(PullError);
 
 /// Reason why a file could not be fetched in `FETCH_ATTEMPTS_MAX` attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -15,6 +15,7 @@ use super::digest_directory::Scan;
 use super::endpoint::SOURCE;
 use super::live_listing::{Live, Scanned};
 use crate::base::config::Work;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Nanos;
 use crate::base::log_target;
 use crate::base::problems::{Action, Tools};
@@ -95,6 +96,19 @@ pub enum ServeError {
         why: String,
     },
 }
+
+impl Classified for ServeError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Plain { .. } => ErrorKind::InvalidInput,
+            Self::Secret { .. } => ErrorKind::Config,
+            Self::Cuts { .. } => ErrorKind::Conflict,
+            Self::Directory { .. } | Self::Listen { .. } | Self::Ring { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(ServeError);
 
 /// Serves on the current core until the task is aborted. `ready` is called with the address, its port resolved.
 pub(crate) async fn run(

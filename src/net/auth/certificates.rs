@@ -19,6 +19,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
+use crate::base::error::convertible;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::CERTIFICATE_WARNING;
 use crate::base::problems::{Problem, ProblemKind, Severity};
@@ -76,6 +77,8 @@ pub struct CertificatesError {
     /// Explanation. It never contains the key.
     pub why: String,
 }
+
+convertible!(CertificatesError, Config);
 
 impl Certificates {
     /// Reads certificates from PEM texts. `authority` may contain several authorities, so that one can replace another.

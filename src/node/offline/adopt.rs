@@ -20,6 +20,7 @@ use super::stopped_root::{
     set_aside,
 };
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{GroupId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::node::root::identity::Identity;
 use crate::node::root::layout::group_place;
@@ -58,6 +59,21 @@ pub enum AdoptError {
         node: NodeId,
     },
 }
+
+impl Classified for AdoptError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Root(error) => error.kind(),
+            Self::Own { .. } => ErrorKind::Config,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(AdoptError);
 
 /// Gives a copied root to the node that `config` names. No node may be running on it.
 ///

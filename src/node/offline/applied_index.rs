@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, ShardId};
 use crate::node::host::run_core::{core, drive};
 use crate::node::root::layout::group_folder;
@@ -55,6 +56,18 @@ pub enum OnDiskError {
         why: String,
     },
 }
+
+impl Classified for OnDiskError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NoShard(_) => ErrorKind::NotFound,
+            Self::Damaged { .. } => ErrorKind::Damaged,
+            Self::Disk { .. } | Self::Ring { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(OnDiskError);
 
 /// Reads from the disk how much of a shard's log was committed. The call starts nothing and changes nothing. The node
 /// must not be running: otherwise the result may be outdated.

@@ -12,6 +12,7 @@ use super::stopped_root::{
 };
 use crate::base::broken::{self, Broken};
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{GroupId, Incarnation, ShardId};
 use crate::node::root::identity::Identity;
 use crate::node::root::layout::group_folder;
@@ -54,6 +55,23 @@ pub enum RejoinError {
         shard: ShardId,
     },
 }
+
+impl Classified for RejoinError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Root(error) => error.kind(),
+            Self::Other { .. } => ErrorKind::Config,
+            Self::NoShard { .. } => ErrorKind::NotFound,
+            Self::NothingDamaged => ErrorKind::Conflict,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(RejoinError);
 
 /// Sets the named groups aside, or the damaged ones if none is named. If the node runs, only shards that it does not
 /// have open are set aside.

@@ -8,8 +8,10 @@ use std::path::PathBuf;
 
 use super::stopped_root::{RootError, find_identity, lock_all, open};
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Incarnation;
 use crate::node::root::identity::Identity;
+use crate::uring::Errno;
 
 /// Error of sealing a root or of removing its seal. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -36,6 +38,21 @@ pub enum SealError {
         root: PathBuf,
     },
 }
+
+impl Classified for SealError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Root(error) => error.kind(),
+            Self::NotSealed { .. } | Self::Original { .. } => ErrorKind::Config,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(SealError);
 
 /// Seals the root of a stopped node. Returns the root's incarnation.
 pub(crate) async fn seal_root(config: &NodeConfig) -> Result<Incarnation, SealError> {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{GroupId, ShardId};
 use crate::node::root::identity::{Identity, IdentityError};
 use crate::node::root::layout::{beside, group_place};
@@ -71,6 +72,22 @@ impl RootError {
         }
     }
 }
+
+impl Classified for RootError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Identity(_) | Self::NoNode { .. } => ErrorKind::Config,
+            Self::InUse { .. } => ErrorKind::Conflict,
+            Self::Ring { .. } | Self::Disk { .. } | Self::Group { .. } => ErrorKind::Other,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(RootError);
 
 /// Returns a function for `map_err` that adds the failed operation and its path to a kernel error.
 pub(crate) fn disk(doing: &'static str, path: &Path) -> impl Fn(Errno) -> RootError + use<> {

@@ -12,6 +12,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{ClusterId, Incarnation, NodeId};
 use crate::base::wire::{RecordFormat, RecordLayout, field_at};
 use crate::node::root::birth;
@@ -118,6 +119,18 @@ pub enum IdentityError {
         errno: Errno,
     },
 }
+
+impl Classified for IdentityError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::Config
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(IdentityError);
 
 impl Identity {
     /// Reads the root's identity, or creates it if there is none.

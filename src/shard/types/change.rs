@@ -3,6 +3,7 @@
 use super::condition::Condition;
 use super::error::{OUTCOME_UNKNOWN, no_leader};
 use super::reply::NoAnswer;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::state::cluster::Holders;
@@ -268,6 +269,30 @@ pub enum ChangeError {
         is_full: bool,
     },
 }
+
+impl Classified for ChangeError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Path { .. } | Self::FlatDiffers { .. } => ErrorKind::InvalidInput,
+            Self::NotFound { .. } => ErrorKind::NotFound,
+            Self::Changed { .. }
+            | Self::Refused { .. }
+            | Self::ConditionFailed { .. }
+            | Self::NotHolder { .. } => ErrorKind::Conflict,
+            Self::LevelTooLow | Self::NeedsLevel { .. } => ErrorKind::Unsupported,
+            Self::DiskFull { .. } | Self::NotOnMajority { is_full: true, .. } => ErrorKind::DiskFull,
+            Self::NoLeader { .. }
+            | Self::Elsewhere(_)
+            | Self::TooMany
+            | Self::Stopped
+            | Self::NoMajority { .. } => ErrorKind::Unavailable,
+            Self::OutcomeUnknown | Self::NotOnMajority { .. } => ErrorKind::OutcomeUnknown,
+            Self::File { .. } | Self::Disk { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(ChangeError);
 
 impl From<NoAnswer> for ChangeError {
     fn from(why: NoAnswer) -> Self {

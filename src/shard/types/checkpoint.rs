@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::change::ChangeError;
 use super::reply::{NODE_STOPPED, NoAnswer};
+use crate::base::error::{Classified, ErrorKind, convertible};
 
 /// Error of a checkpoint: there is none, or its outcome is unknown. The engine is thawed in every case. If `freeze`
 /// itself has not returned yet, the engine is thawed as soon as it does.
@@ -90,6 +91,19 @@ impl CheckpointError {
         }
     }
 }
+
+impl Classified for CheckpointError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Change(error) => error.kind(),
+            Self::Count { .. } | Self::Path { .. } => ErrorKind::InvalidInput,
+            Self::LeaseExpired { .. } | Self::Busy | Self::TooMany | Self::Stopped => ErrorKind::Unavailable,
+            Self::Freeze { .. } | Self::File { .. } | Self::Disk { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(CheckpointError);
 
 impl From<NoAnswer> for CheckpointError {
     fn from(why: NoAnswer) -> Self {

@@ -4,6 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::error::{OUTCOME_UNKNOWN, no_leader};
 use super::reply::{NODE_STOPPED, NoAnswer, Replier};
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::problems::{Action, Problem, Tools, advice};
 use crate::state::cluster::{
@@ -371,6 +372,20 @@ fn hand_over_waits(tools: Tools) -> String {
     advice.text(tools)
 }
 
+impl Classified for DutyError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Unknown { .. } => ErrorKind::NotFound,
+            Self::NotFounded | Self::Refused { .. } | Self::NoSuccessor => ErrorKind::Conflict,
+            Self::LevelTooLow => ErrorKind::Unsupported,
+            Self::NoLeader { .. } | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::OutcomeUnknown | Self::HandOverWaits => ErrorKind::OutcomeUnknown,
+        }
+    }
+}
+
+convertible!(DutyError);
+
 /// Error: the duty of this node's engine does not include the work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the duty of this node is {duty}, which does not include {work}")]
@@ -380,6 +395,8 @@ pub struct NotAllowed {
     /// Refused work.
     pub work: Capability,
 }
+
+convertible!(NotAllowed, Conflict);
 
 impl EngineStats {
     /// Returns the values in the order of the fields.

@@ -9,6 +9,7 @@ use super::reply::{NODE_STOPPED, NoAnswer};
 use super::sync::SyncError;
 use super::tail::{FollowError, TailError};
 use crate::base::config::ConfigError;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::base::problems::{Action, Tools};
 use crate::raft;
@@ -166,6 +167,25 @@ impl OpenError {
     }
 }
 
+impl Classified for OpenError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Config(_)
+            | Self::Secret { .. }
+            | Self::Certificate { .. }
+            | Self::Plain { .. }
+            | Self::Root { .. } => ErrorKind::Config,
+            Self::Damaged { .. } => ErrorKind::Damaged,
+            Self::DiskFull { .. } => ErrorKind::DiskFull,
+            Self::FoundsAlone | Self::OlderMember { .. } => ErrorKind::Conflict,
+            Self::NotReady { .. } => ErrorKind::Unavailable,
+            Self::Core { .. } | Self::Listen { .. } | Self::Files { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(OpenError);
+
 impl From<NoAnswer> for OpenError {
     fn from(why: NoAnswer) -> Self {
         Self::Core { why: why.to_string() }
@@ -181,6 +201,8 @@ pub struct NoSuchShard {
     /// Number of shards.
     pub count: u32,
 }
+
+convertible!(NoSuchShard, NotFound);
 
 /// Error of a leadership transfer. Leadership was not handed over.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -218,6 +240,18 @@ pub enum TransferLeaderError {
     Busy,
 }
 
+impl Classified for TransferLeaderError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NoSuchGroup => ErrorKind::NotFound,
+            Self::NotLeader { .. } | Self::NotAVoter { .. } => ErrorKind::Conflict,
+            Self::Elsewhere(_) | Self::TimedOut | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+        }
+    }
+}
+
+convertible!(TransferLeaderError);
+
 /// Error of changing the limits in bytes per second. The previous limits stay in force.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -229,6 +263,17 @@ pub enum RatesError {
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
 }
+
+impl Classified for RatesError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Config(_) => ErrorKind::InvalidInput,
+            Self::NoAnswer(_) => ErrorKind::Unavailable,
+        }
+    }
+}
+
+convertible!(RatesError);
 
 /// Error of waiting for segments. Not all of them are installed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -250,6 +295,8 @@ pub enum WaitError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
 }
+
+convertible!(WaitError, Unavailable);
 
 /// Error of finding, reading, opening or pinning a segment on this node.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -311,6 +358,27 @@ impl LocateError {
     }
 }
 
+impl Classified for LocateError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotFound => ErrorKind::NotFound,
+            Self::Gone => ErrorKind::Conflict,
+            Self::Absent { why: Absence::DiskFull, .. } => ErrorKind::DiskFull,
+            Self::Absent { why: Absence::Lost | Absence::Damaged, .. } => ErrorKind::Damaged,
+            Self::Absent { .. }
+            | Self::NotHere { .. }
+            | Self::Behind { .. }
+            | Self::Elsewhere(_)
+            | Self::Stopped
+            | Self::Busy
+            | Self::NoLeader => ErrorKind::Unavailable,
+            Self::File { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(LocateError);
+
 /// Error of founding the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -349,6 +417,19 @@ pub enum BootstrapError {
     Busy,
 }
 
+impl Classified for BootstrapError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::AlreadyFounded | Self::NotAllowed { .. } | Self::FoundsAlone | Self::Refused { .. } => {
+                ErrorKind::Conflict
+            }
+            Self::Unreachable { .. } | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+        }
+    }
+}
+
+convertible!(BootstrapError);
+
 /// Error of reading the events after a cursor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -371,6 +452,17 @@ pub enum EventsError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
 }
+
+impl Classified for EventsError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Gap { .. } => ErrorKind::Conflict,
+            Self::Elsewhere(_) | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+        }
+    }
+}
+
+convertible!(EventsError);
 
 macro_rules! from_no_answer {
     ($($error:ty)*) => {$(
@@ -418,6 +510,19 @@ pub enum ViewError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
 }
+
+impl Classified for ViewError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Ended => ErrorKind::Conflict,
+            Self::NotReadable { .. } | Self::NoLeader | Self::Elsewhere(_) | Self::Stopped | Self::Busy => {
+                ErrorKind::Unavailable
+            }
+        }
+    }
+}
+
+convertible!(ViewError);
 
 impl From<NoAnswer> for ViewError {
     fn from(why: NoAnswer) -> Self {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::base::error::convertible;
 use crate::base::ids::{LogIndex, NodeId, SegmentId};
 use crate::raft::GroupRole;
 
@@ -81,6 +82,8 @@ pub enum EventKind {
 #[non_exhaustive]
 #[error("the text is not an event cursor")]
 pub struct ParseCursorError;
+
+convertible!(ParseCursorError, InvalidInput);
 
 impl FromStr for EventCursor {
     type Err = ParseCursorError;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use super::change::ChangeError;
 use super::reply::NoAnswer;
 use super::tail::TailError;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Nanos;
 use crate::base::limits::{PROPOSE_TIMEOUT, WAL_FILE_BYTES, WAL_OPEN_TIMEOUT, WAL_RECORD_BYTES_MAX};
 use crate::state::cluster::Holders;
@@ -99,6 +100,8 @@ impl FromStr for LogPosition {
 #[non_exhaustive]
 #[error("a position in a log has the form file.offset, such as 12.4096")]
 pub struct ParsePositionError;
+
+convertible!(ParsePositionError, InvalidInput);
 
 /// Record of a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -194,6 +197,24 @@ impl LogError {
             || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }
+
+impl Classified for LogError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Name { .. } | Self::TooLarge { .. } | Self::Position { .. } => ErrorKind::InvalidInput,
+            Self::Trimmed { .. } => ErrorKind::NotFound,
+            Self::NotWriter { .. } => ErrorKind::Conflict,
+            Self::LevelTooLow => ErrorKind::Unsupported,
+            Self::Elsewhere(_) | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::TimedOut => ErrorKind::OutcomeUnknown,
+            Self::DiskFull => ErrorKind::DiskFull,
+            Self::Damaged { .. } => ErrorKind::Damaged,
+            Self::Refused { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(LogError);
 
 impl From<NoAnswer> for LogError {
     fn from(none: NoAnswer) -> Self {

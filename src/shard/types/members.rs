@@ -5,6 +5,7 @@ use std::fmt;
 use super::copies::CopyReport;
 use super::error::{OUTCOME_UNKNOWN, no_leader};
 use super::reply::{NODE_STOPPED, NoAnswer};
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::NodeId;
 
 /// Role that a member is to have.
@@ -119,6 +120,28 @@ impl MemberError {
     }
 }
 
+impl Classified for MemberError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Unknown { .. } => ErrorKind::NotFound,
+            Self::NotFounded
+            | Self::FoundsAlone
+            | Self::OtherAddress { .. }
+            | Self::LastVoter
+            | Self::HoldsShards { .. }
+            | Self::CopiesNeeded { .. }
+            | Self::MajorityNeeded(_)
+            | Self::Refused { .. } => ErrorKind::Conflict,
+            Self::Unreachable { .. } | Self::NoLeader { .. } | Self::Stopped | Self::Busy => {
+                ErrorKind::Unavailable
+            }
+            Self::OutcomeUnknown => ErrorKind::OutcomeUnknown,
+        }
+    }
+}
+
+convertible!(MemberError);
+
 impl From<NoAnswer> for MemberError {
     fn from(none: NoAnswer) -> Self {
         match none {
@@ -212,6 +235,18 @@ impl LevelError {
         matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::Busy)
     }
 }
+
+impl Classified for LevelError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotFounded | Self::HeldBack { .. } => ErrorKind::Conflict,
+            Self::NoLeader { .. } | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::OutcomeUnknown => ErrorKind::OutcomeUnknown,
+        }
+    }
+}
+
+convertible!(LevelError);
 
 impl From<NoAnswer> for LevelError {
     fn from(none: NoAnswer) -> Self {

@@ -16,6 +16,7 @@ use super::registrar::EnqueueError;
 use super::reply::NoAnswer;
 use super::sync::SyncError;
 use super::tail::{FollowError, TailError};
+use crate::base::error::convertible;
 use crate::base::ids::{LogIndex, ShardId};
 use crate::state::cluster::Holders;
 
@@ -34,6 +35,8 @@ pub enum ShardError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
 }
+
+convertible!(ShardError, Unavailable);
 
 /// Notes on all shards of a node, shared by its cores and its handles.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::duties::DutyError;
 use super::reply::NoAnswer;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::problems::{Action, Tools, advice};
 
@@ -108,6 +109,25 @@ impl ShardRecoveryError {
         if let Self::NeverVotes(node) = self { never_votes(*node, Tools::Commands) } else { self.to_string() }
     }
 }
+
+impl Classified for ShardRecoveryError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Cluster(error) => error.kind(),
+            Self::NoSuchShard(_) => ErrorKind::NotFound,
+            Self::Opening(_) => ErrorKind::Unavailable,
+            Self::HasMajority(_)
+            | Self::StillAnswers(_)
+            | Self::NoSurvivor(_)
+            | Self::Unopened(_)
+            | Self::FurtherAppends(_)
+            | Self::NeverVotes(_)
+            | Self::NotContinued(_) => ErrorKind::Conflict,
+        }
+    }
+}
+
+convertible!(ShardRecoveryError);
 
 impl From<NoAnswer> for ShardRecoveryError {
     fn from(error: NoAnswer) -> Self {

@@ -2,6 +2,7 @@
 
 use super::reply::{NODE_STOPPED, NoAnswer};
 use super::tail::not_the_writer;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::NodeId;
 use crate::state::cluster::Holders;
 
@@ -88,6 +89,19 @@ impl EnqueueError {
             || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }
+
+impl Classified for EnqueueError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Invalid { .. } => ErrorKind::InvalidInput,
+            Self::NotHolder { .. } => ErrorKind::Conflict,
+            Self::Full | Self::Elsewhere(_) | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::Disk { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(EnqueueError);
 
 impl From<NoAnswer> for EnqueueError {
     fn from(why: NoAnswer) -> Self {

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::Mutex;
 
 use super::presence::{AbsenceWatch, ShardError, ShardFailure};
+use crate::base::error::convertible;
 use crate::state::cluster::Holders;
 use crate::uring::{Core, block_on};
 
@@ -59,6 +60,8 @@ pub enum NoAnswer {
     #[error("the node is busy and has not taken the request; try again")]
     Busy,
 }
+
+convertible!(NoAnswer, Unavailable);
 
 /// Creates the two ends of an answer.
 pub(crate) fn reply<T, E>() -> (Replier<Result<T, E>>, Reply<T, E>) {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::reply::{NODE_STOPPED, NoAnswer};
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::state::cluster::Holders;
 
@@ -76,6 +77,19 @@ pub enum SyncError {
     #[error("{}", NoAnswer::Busy)]
     Busy,
 }
+
+impl Classified for SyncError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotAMember { .. } => ErrorKind::NotFound,
+            Self::NoLeader { .. } | Self::Late(_) | Self::Elsewhere(_) | Self::Stopped | Self::Busy => {
+                ErrorKind::Unavailable
+            }
+        }
+    }
+}
+
+convertible!(SyncError);
 
 /// Result of bringing all shards of a node up to date.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

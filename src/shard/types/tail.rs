@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::state::cluster::{Duty, Holders};
@@ -159,6 +160,30 @@ pub enum TailError {
     DiskFull,
 }
 
+impl Classified for TailError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Path { .. } | Self::Invalid { .. } | Self::TooFewReplicas { .. } => ErrorKind::InvalidInput,
+            Self::Removed => ErrorKind::NotFound,
+            Self::NotHolder { .. }
+            | Self::Duty { .. }
+            | Self::Registered
+            | Self::Superseded { .. }
+            | Self::TooManyTerms
+            | Self::TooMany
+            | Self::Short { .. } => ErrorKind::Conflict,
+            Self::LevelTooLow => ErrorKind::Unsupported,
+            Self::NoQuorum { .. } | Self::Stopped | Self::Busy | Self::Elsewhere(_) => ErrorKind::Unavailable,
+            Self::TimedOut { .. } => ErrorKind::OutcomeUnknown,
+            Self::DiskFull => ErrorKind::DiskFull,
+            Self::Lost => ErrorKind::Damaged,
+            Self::Disk { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(TailError);
+
 /// Error of a reader of a growing file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -203,6 +228,21 @@ pub enum FollowError {
     #[error("{0}")]
     Elsewhere(Holders),
 }
+
+impl Classified for FollowError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Path { .. } => ErrorKind::InvalidInput,
+            Self::Removed => ErrorKind::NotFound,
+            Self::Gap { .. } => ErrorKind::Conflict,
+            Self::LevelTooLow => ErrorKind::Unsupported,
+            Self::Stopped | Self::Busy | Self::Elsewhere(_) => ErrorKind::Unavailable,
+            Self::Disk { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(FollowError);
 
 /// Bytes of a growing file, or of the segment that it has become.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

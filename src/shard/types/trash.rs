@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::change::ChangeError;
 use super::reply::NoAnswer;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Digest, SegmentId};
 use crate::store::segment::{SegmentVersion, TrashCause};
 
@@ -131,6 +132,19 @@ pub enum TrashError {
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
 }
+
+impl Classified for TrashError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Change(error) => error.kind(),
+            Self::Watched { .. } => ErrorKind::Conflict,
+            Self::NoAnswer(_) => ErrorKind::Unavailable,
+            Self::Failed { .. } => ErrorKind::Other,
+        }
+    }
+}
+
+convertible!(TrashError);
 
 impl TrashedFile {
     /// Returns the path, or a name made from the id if the path is not known.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::base::error::convertible;
 use crate::base::limits::{LABEL_BYTES_MAX, TAIL_SPANS_MAX};
 use crate::base::wire::{CodecError, Reader, Writer};
 
@@ -33,6 +34,8 @@ pub struct TailPlace {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a place in a tail has the form epoch.generation.offset, such as 12.0.4096")]
 pub struct ParsePlaceError;
+
+convertible!(ParsePlaceError, InvalidInput);
 
 /// Terms of a copy's bytes, and its length.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

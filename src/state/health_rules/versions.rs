@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use crate::base::error::convertible;
 use crate::base::ids::NodeId;
 
 /// Number of changes that each node has made to some data. Two versions can be compared without a clock.
@@ -28,6 +29,8 @@ pub enum VersionOrder {
 #[non_exhaustive]
 #[error("the text is not a version, such as 1:5,2:3")]
 pub struct ParseVersionError;
+
+convertible!(ParseVersionError, InvalidInput);
 
 impl VersionVector {
     /// Returns the version after one more change by a node.

@@ -6,7 +6,9 @@ use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::store::segment::Attributes;
+use crate::uring::Errno;
 
 /// Fate of a file that has the final name already.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,13 +20,27 @@ pub enum Existing {
 }
 
 /// Error of a call, with the path that it is about.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{path}: {error}")]
 pub struct PathError {
     /// Path of the file or folder. It is empty if the disk names none.
     pub path: PathBuf,
     /// Reason.
+    #[source]
     pub error: io::Error,
 }
+
+impl Classified for PathError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::of_io(&self.error)
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(PathError);
 
 /// Entry of a folder.
 #[derive(Clone, PartialEq, Eq, Debug)]

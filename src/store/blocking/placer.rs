@@ -23,6 +23,7 @@ use super::placer_disk::PlacerDisk;
 use super::placing::Placer;
 use super::random::new_cluster_id;
 use super::staging::Staged;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Digest, Nanos};
 use crate::state::manifest::RESERVED_COMPONENT;
 use crate::store::segment::Attributes;
@@ -93,6 +94,23 @@ pub enum PlaceError {
     #[error("it cannot be written: {0}")]
     Write(#[source] io::Error),
 }
+
+impl Classified for PlaceError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Path { .. } => ErrorKind::InvalidInput,
+            Self::Occupied => ErrorKind::Conflict,
+            Self::Damaged => ErrorKind::Damaged,
+            Self::Read(error) | Self::Write(error) => ErrorKind::of_io(error),
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        crate::uring::Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(PlaceError);
 
 impl FilePlacer {
     /// Opens a directory that exists, and removes the unfinished files of earlier placers.

@@ -218,6 +218,7 @@ pub(crate) fn main() -> ExitCode {
     }
     let prepared = prepare_process(&cli.command).and_then(|()| Ok(limit::start(&matches)?));
     log::start(cli.verbose, cli.quiet);
+    let output = cli.output;
     match prepared.and_then(|()| run(cli)) {
         Ok(()) => {
             log::finish(None);
@@ -225,7 +226,8 @@ pub(crate) fn main() -> ExitCode {
         }
         Err(failure) => {
             let exit = failure.final_exit();
-            log::finish(Some(&format!("ringway: {}", open_files::explain(failure.message))));
+            let failure = Failure { message: open_files::explain(failure.message), ..failure };
+            log::finish(Some(&failure.last_lines(output)));
             exit.into()
         }
     }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::base::digest::Kernel;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::node::host::doctor::{disk, host, network};
 use crate::uring::{Core, Errno, Probe};
 
@@ -46,6 +47,18 @@ pub struct DoctorError {
     #[source]
     pub errno: Errno,
 }
+
+impl Classified for DoctorError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::Other
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Some(self.errno.0)
+    }
+}
+
+convertible!(DoctorError);
 
 impl HostCheck {
     pub(crate) fn new(name: impl Into<String>, standing: CheckStatus, found: impl Into<String>) -> Self {

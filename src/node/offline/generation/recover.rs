@@ -18,6 +18,7 @@ use super::rewrite::{
 };
 use super::taken::{Extent, Taken};
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{ClusterId, GroupId, Incarnation, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::net::auth::SecretSet;
 use crate::net::transport::{Peer, Transport};
@@ -35,7 +36,7 @@ use crate::shard::types::recovery::list;
 use crate::state::cluster::{ClusterState, Generation, Lineage, ReplicaState, Standing, next_start};
 use crate::state::manifest::State;
 use crate::store::records::LogMark;
-use crate::uring::{Core, Dir};
+use crate::uring::{Core, Dir, Errno};
 
 /// Time-out of one question to another node.
 const QUERY_TIMEOUT: Nanos = Nanos::from_secs(1);
@@ -693,3 +694,23 @@ pub enum RecoverError {
         why: String,
     },
 }
+
+impl Classified for RecoverError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Root(error) => error.kind(),
+            Self::Plain { .. } | Self::Generation { .. } | Self::Secret { .. } => ErrorKind::Config,
+            Self::NoLog { .. } | Self::NotAMember { .. } => ErrorKind::NotFound,
+            Self::Elsewhere { .. }
+            | Self::GoesOn { .. }
+            | Self::NotNeeded { .. }
+            | Self::OtherFounding { .. } => ErrorKind::Conflict,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(RecoverError);

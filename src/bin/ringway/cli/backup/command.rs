@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use ringway::ShardId;
 use ringway::admin::backup::{
-    BackupError, BackupNote, BackupOptions, BackupReport, Backups, ClusterLayout, GapKind, GrowingFile,
-    NodeError, RestoreOptions, RestoreReport,
+    BackupError, BackupNote, BackupOptions, BackupReport, Backups, ClusterLayout, GrowingFile, RestoreOptions,
 };
 
 use super::source::Source;
 use super::target::Target;
 use crate::cli::client::args::WriteArgs;
-use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
+use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, count, print, shell_word, shown};
 use crate::cli::process::progress_bar::bar;
@@ -123,7 +122,7 @@ fn create(args: &CreateBackup, output: Output, quiet: bool) -> Result<(), Failur
             let why = format!("{error}; ask another node, or take this node's state with --allow-stale");
             return Err(Failure::new(Exit::Unreachable, why));
         }
-        Err(error) => return Err(failure(error)),
+        Err(_) => return Ok(done.map(drop)?),
     };
     print(output, report, |out| write_created(out, report))?;
     warn_of_left_out(&report.stale, &report.growing);
@@ -211,7 +210,7 @@ fn check(dir: &Path, output: Output) -> Result<(), Failure> {
     let checked = match &done {
         Ok(checked) => checked,
         Err(BackupError::Damaged(checked)) => checked,
-        Err(error) => return Err(failure(error)),
+        Err(_) => return Ok(done.map(drop)?),
     };
     print(output, checked, |out| {
         checked
@@ -222,7 +221,7 @@ fn check(dir: &Path, output: Output) -> Result<(), Failure> {
         checked.unreadable.iter().try_for_each(|note| writeln!(out, "{note}"))?;
         writeln!(out, "{} of {} read", count(checked.files as u64, "file"), bytes(checked.bytes))
     })?;
-    Ok(done.map(drop)?)
+    done.map(drop).map_err(|error| Failure::from(error).with_exit(Exit::Failed))
 }
 
 fn restore(args: RestoreBackup, output: Output) -> Result<(), Failure> {
@@ -237,7 +236,7 @@ fn restore(args: RestoreBackup, output: Output) -> Result<(), Failure> {
     let report = match &done {
         Ok(report) => report,
         Err(BackupError::PartlyRestored(report)) => report,
-        Err(error) => return Err(failure(error)),
+        Err(_) => return Ok(done.map(drop)?),
     };
     print(output, report, |out| {
         let files = count((report.files - report.files_present) as u64, "file");
@@ -256,46 +255,4 @@ fn restore(args: RestoreBackup, output: Output) -> Result<(), Failure> {
     warn_of_left_out(&report.stale, &report.growing);
     report.others.iter().chain(&report.maybe_newer).for_each(|note| log::say(&format!("passed over {note}")));
     Ok(done.map(drop)?)
-}
-
-/// Returns the exit code of a restore that has not brought everything.
-fn exit_of(report: &RestoreReport) -> Exit {
-    let has = |kind: GapKind| report.failed.iter().any(|gap| gap.kind == kind);
-    if has(GapKind::Damaged) || !report.maybe_newer.is_empty() {
-        Exit::Damaged
-    } else if report.failed.iter().any(|gap| tells_of_full_disk(&gap.why)) {
-        Exit::DiskFull
-    } else if has(GapKind::Unavailable) {
-        Exit::Unreachable
-    } else if report.failed.is_empty() {
-        Exit::Incomplete
-    } else {
-        Exit::Failed
-    }
-}
-
-fn failure(error: &BackupError) -> Failure {
-    let exit = match error {
-        BackupError::Incomplete(_) => Exit::Incomplete,
-        BackupError::PartlyRestored(report) => exit_of(report),
-        BackupError::NoShard(_)
-        | BackupError::Node(NodeError::Unreachable(_) | NodeError::Unavailable(_)) => Exit::Unreachable,
-        BackupError::Node(NodeError::Unauthorized(_)) => Exit::Auth,
-        // Whether any other request fits depends on the backups and the cluster.
-        BackupError::Request { why } if why.contains(" is a URL") => Exit::Usage,
-        BackupError::Unusable { .. } => Exit::Config,
-        BackupError::Disk { error, .. } => Failure::from(io::Error::from(error.kind())).exit,
-        BackupError::Request { .. }
-        | BackupError::Node(_)
-        | BackupError::Damaged(_)
-        | BackupError::Busy { .. }
-        | _ => Exit::Failed,
-    };
-    Failure::new(exit, error)
-}
-
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Self {
-        failure(&error)
-    }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::admin::offline::{AdoptError, adopt};
+use ringway::admin::offline::adopt;
 use serde::Serialize;
 
 use crate::cli::process::exit::{Exit, Failure};
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &Adopt, output: Output) -> Result<(), Failure> {
         let why = format!("the configuration is of node {node}, not of node {}", args.node);
         return Err(Failure::new(Exit::Config, why));
     }
-    let done = adopt(loaded.node).map_err(failure)?;
+    let done = adopt(loaded.node)?;
     let shards = done
         .shards
         .iter()
@@ -72,12 +72,4 @@ pub(crate) fn run(args: &Adopt, output: Output) -> Result<(), Failure> {
             report.from
         )
     })
-}
-
-fn failure(error: AdoptError) -> Failure {
-    let exit = match &error {
-        AdoptError::Root(error) => Exit::of_root(error),
-        AdoptError::Own { .. } => Exit::Config,
-    };
-    Failure::new(exit, error)
 }

@@ -4,12 +4,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::admin::offline::{RecoverError, RecoverRequest, Recovery, recover_secured};
+use ringway::admin::offline::{RecoverRequest, Recovery, recover_secured};
 use ringway::status::GroupId;
 use serde::Serialize;
 
 use crate::cli::access::credentials;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print, shown};
 use crate::daemon;
 
@@ -108,7 +108,7 @@ pub(crate) fn run(args: &Recover, output: Output) -> Result<(), Failure> {
     let mut request = RecoverRequest::new(loaded.node);
     request.roots.clone_from(&args.root);
     (request.confirmed, request.accept_loss) = (args.yes, args.accept_loss);
-    let report = RecoverySummary::of(recover_secured(request, access).map_err(failure)?);
+    let report = RecoverySummary::of(recover_secured(request, access)?);
     print(output, &report, |out| write_report(out, &report))
 }
 
@@ -331,20 +331,4 @@ fn write_joined(out: &mut dyn Write, report: &RecoverySummary) -> io::Result<()>
             "Nothing was changed. With --yes this node joins the cluster, which does not learn of these changes."
         ),
     }
-}
-
-fn failure(error: RecoverError) -> Failure {
-    let exit = match &error {
-        RecoverError::Root(error) => Exit::of_root(error),
-        RecoverError::Generation { .. } | RecoverError::Plain { .. } | RecoverError::Secret { .. } => {
-            Exit::Config
-        }
-        RecoverError::NoLog { .. }
-        | RecoverError::NotAMember { .. }
-        | RecoverError::OtherFounding { .. }
-        | RecoverError::GoesOn { .. }
-        | RecoverError::NotNeeded { .. }
-        | _ => Exit::Failed,
-    };
-    Failure::new(exit, error)
 }

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ringway::ShardId;
-use ringway::admin::offline::{RejoinError, rejoin};
+use ringway::admin::offline::rejoin;
 use ringway::status::GroupId;
 use serde::Serialize;
 
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon;
 
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &Rejoin, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(&args.config)?;
     let mut groups: Vec<GroupId> = args.shard.iter().map(|shard| ShardId(*shard).group()).collect();
     groups.extend(args.cluster.then_some(GroupId::CLUSTER));
-    let done = rejoin(loaded.node, groups).map_err(failure)?;
+    let done = rejoin(loaded.node, groups)?;
     let aside = done
         .aside
         .iter()
@@ -63,13 +63,4 @@ pub(crate) fn run(args: &Rejoin, output: Output) -> Result<(), Failure> {
             "start the node unless it runs: its peers send it what was set aside, if they are a majority"
         )
     })
-}
-
-fn failure(error: RejoinError) -> Failure {
-    let exit = match &error {
-        RejoinError::Root(error) => Exit::of_root(error),
-        RejoinError::Other { .. } => Exit::Config,
-        RejoinError::NothingDamaged | RejoinError::NoShard { .. } => Exit::Failed,
-    };
-    Failure::new(exit, error)
 }

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::admin::offline::{SealError, seal, take};
+use ringway::admin::offline::{seal, take};
 use serde::Serialize;
 
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon;
 
@@ -40,7 +40,7 @@ pub(crate) fn seal_original(args: &Seal, output: Output) -> Result<(), Failure> 
     let loaded = daemon::load(&args.config)?;
     let node = loaded.node.node.0;
     let root = loaded.node.root.clone();
-    let incarnation = seal(loaded.node).map_err(failure)?.to_string();
+    let incarnation = seal(loaded.node)?.to_string();
     print(output, &MovedRoot { node, incarnation }, |out| {
         writeln!(
             out,
@@ -54,16 +54,8 @@ pub(crate) fn seal_original(args: &Seal, output: Output) -> Result<(), Failure> 
 pub(crate) fn take_copy(args: &Take, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(&args.config)?;
     let node = loaded.node.node.0;
-    let incarnation = take(loaded.node, args.undo).map_err(failure)?.to_string();
+    let incarnation = take(loaded.node, args.undo)?.to_string();
     print(output, &MovedRoot { node, incarnation }, |out| {
         writeln!(out, "node {node} can be started on this root")
     })
-}
-
-fn failure(error: SealError) -> Failure {
-    let exit = match &error {
-        SealError::Root(error) => Exit::of_root(error),
-        SealError::NotSealed { .. } | SealError::Original { .. } | _ => Exit::Config,
-    };
-    Failure::new(exit, error)
 }

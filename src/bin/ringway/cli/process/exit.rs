@@ -4,10 +4,25 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::{fmt, io};
 
-use ringway::ChangeError;
-use ringway::admin::offline::RootError;
+use ringway::{ChangeError, Error, ErrorKind};
+use serde::Serialize;
 
-use crate::daemon::FileError;
+use super::output::Output;
+use crate::daemon::Document;
+
+/// Kinds that have an exit code of their own.
+const CODES: [(ErrorKind, Exit); 10] = [
+    (ErrorKind::InvalidInput, Exit::Usage),
+    (ErrorKind::Config, Exit::Config),
+    (ErrorKind::Unauthorized, Exit::Auth),
+    (ErrorKind::DiskFull, Exit::DiskFull),
+    (ErrorKind::Unavailable, Exit::Unreachable),
+    (ErrorKind::OutcomeUnknown, Exit::Unreachable),
+    (ErrorKind::Damaged, Exit::Damaged),
+    (ErrorKind::NotReady, Exit::NotReady),
+    (ErrorKind::Incomplete, Exit::Incomplete),
+    (ErrorKind::Interrupted, Exit::Interrupted),
+];
 
 /// Exit codes, which are stable under semantic versioning. clap also ends with 2 for wrong usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,38 +57,74 @@ impl Exit {
         self as u8
     }
 
-    /// Returns the code for a stopped node's root that a command cannot work on.
-    pub(crate) fn of_root(error: &RootError) -> Self {
-        match error {
-            error if error.is_disk_full() => Self::DiskFull,
-            RootError::Identity(_) | RootError::NoNode { .. } => Self::Config,
-            RootError::InUse { .. }
-            | RootError::Ring { .. }
-            | RootError::Disk { .. }
-            | RootError::Group { .. } => Self::Failed,
-        }
+    /// Returns the code of an error of this kind.
+    fn of(kind: ErrorKind) -> Self {
+        CODES.iter().find(|code| code.0 == kind).map_or(Self::Failed, |code| code.1)
+    }
+
+    /// Returns the kind of a failure that has only this code.
+    fn kind(self) -> ErrorKind {
+        CODES.iter().find(|code| code.1 == self).map_or(ErrorKind::Other, |code| code.0)
     }
 }
 
-/// Failure of a command.
+/// Failure of a command. Every error of the library converts to it, with the exit code of its kind.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
+    pub(crate) kind: ErrorKind,
+    pub(crate) errno: Option<i32>,
     pub(crate) message: String,
 }
 
+/// Document of a failed command.
+#[derive(Serialize)]
+struct FailureReport<'a> {
+    error: &'a str,
+    kind: ErrorKind,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    errno: Option<i32>,
+}
+
 impl Failure {
+    /// Returns a failure that no error has caused.
     pub(crate) fn new(exit: Exit, message: impl fmt::Display) -> Self {
-        Self { exit, message: message.to_string() }
+        Self { exit, kind: exit.kind(), errno: None, message: message.to_string() }
     }
 
+    /// Returns a failure without a kind. An error would lose its own here, so convert that with `from`.
     pub(crate) fn failed(message: impl fmt::Display) -> Self {
         Self::new(Exit::Failed, message)
     }
 
     /// Adds to the message what the command was working on, before the reason.
     pub(crate) fn at(self, what: impl fmt::Display) -> Self {
-        Self { exit: self.exit, message: format!("{what}: {}", self.message) }
+        Self { message: format!("{what}: {}", self.message), ..self }
+    }
+
+    /// Sets the code that the step has for all kinds. A full disk keeps its own, whichever step has met it.
+    pub(crate) fn with_exit(self, exit: Exit) -> Self {
+        if self.kind == ErrorKind::DiskFull { self } else { Self { exit, ..self } }
+    }
+
+    /// Returns the text for standard error. With JSON, a last line has the failure as a document.
+    pub(crate) fn last_lines(&self, output: Output) -> String {
+        let text = format!("ringway: {}", self.message);
+        let report = FailureReport { error: &self.message, kind: self.kind, errno: self.errno };
+        match output {
+            Output::Text => text,
+            Output::Json => {
+                let document = serde_json::to_string(&Document::of(&report)).expect("plain values serialise");
+                // A terminal gets these characters escaped in a way that JSON does not have.
+                let escape = |one: char| match one.is_ascii() {
+                    true => one.to_string(),
+                    false => {
+                        one.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect()
+                    }
+                };
+                format!("{text}\n{}", String::from_iter(document.chars().map(escape)))
+            }
+        }
     }
 
     /// Returns the code with which the process ends. A full disk has its own, whichever step has met it.
@@ -95,16 +146,15 @@ pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Failure + Copy {
     move |error| Failure::from(error).at(path.display())
 }
 
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        let full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-        Self::new(if full { Exit::DiskFull } else { Exit::Failed }, error)
-    }
-}
-
-impl From<FileError> for Failure {
-    fn from(error: FileError) -> Self {
-        Self::new(Exit::Config, error)
+impl<E: Into<Error>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        let error: Error = error.into();
+        Self {
+            exit: Exit::of(error.kind()),
+            kind: error.kind(),
+            errno: error.errno(),
+            message: error.to_string(),
+        }
     }
 }
 

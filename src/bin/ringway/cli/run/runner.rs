@@ -88,7 +88,9 @@ pub(crate) fn run(Run { of, engine: args }: Run, quiet: bool) -> Result<(), Fail
                     process::exit(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)));
                 }
             }
-            Err(Failure { exit: Exit::Unreachable, message }) => runner.say(format!("waiting: {message}")),
+            Err(Failure { exit: Exit::Unreachable, message, .. }) => {
+                runner.say(format!("waiting: {message}"))
+            }
             // The secret may have changed long ago, and no operator would start this command again.
             Err(failure) if was_accepted && is_about_token(&failure) => {
                 runner.say(format!("waiting: {}; {}", failure.message, replace_token(&of)));
