@@ -15,6 +15,15 @@ pub(crate) struct Conditions {
     unmodified_since: Option<u64>,
 }
 
+/// Header with a condition.
+#[derive(Clone, Copy)]
+enum Precondition {
+    Match,
+    UnmodifiedSince,
+    NoneMatch,
+    ModifiedSince,
+}
+
 impl Conditions {
     /// Returns the conditions of the headers whose names have this before `if-`.
     pub(crate) fn of(head: &Head, before: &str) -> Result<Self> {
@@ -80,44 +89,59 @@ impl Conditions {
 
     /// Judges a read of an object with this tag and time. Returns whether the client lacks this version.
     pub(crate) fn is_wanted(&self, etag: &str, modified: u64) -> Result<bool> {
-        match self.broken(etag, modified) {
-            Some(name @ ("If-Match" | "If-Unmodified-Since")) => Err(failed(name)),
-            broken => Ok(broken.is_none()),
+        match self.first_failed(etag, modified) {
+            Some(one @ (Precondition::Match | Precondition::UnmodifiedSince)) => Err(one.error("")),
+            Some(Precondition::NoneMatch | Precondition::ModifiedSince) => Ok(false),
+            None => Ok(true),
         }
     }
 
     /// Judges the source of a copy.
     pub(crate) fn check_source(&self, etag: &str, modified: u64) -> Result<()> {
-        self.broken(etag, modified).map_or(Ok(()), |name| Err(failed(&format!("x-amz-copy-source-{name}"))))
+        self.first_failed(etag, modified).map_or(Ok(()), |one| Err(one.error("x-amz-copy-source-")))
     }
 
     /// Judges a write to a key that has this tag, or is absent.
     pub(crate) fn check_write(&self, etag: Option<&str>) -> Result<()> {
         match etag {
-            Some(etag) => self.broken(etag, 0).map_or(Ok(()), |name| Err(failed(name))),
+            Some(etag) => self.first_failed(etag, 0).map_or(Ok(()), |one| Err(one.error(""))),
             None => Code::NoSuchKey.unless(self.matches.is_none(), "`If-Match` needs a key that exists"),
         }
     }
 
     /// Returns the first condition that does not hold. A tag counts in place of a time.
-    fn broken(&self, etag: &str, modified: u64) -> Option<&'static str> {
+    fn first_failed(&self, etag: &str, modified: u64) -> Option<Precondition> {
         let changed = match &self.matches {
-            Some(tags) => (!has_tag(tags, etag)).then_some("If-Match"),
-            None => {
-                self.unmodified_since.is_some_and(|since| modified > since).then_some("If-Unmodified-Since")
-            }
+            Some(tags) => (!has_tag(tags, etag)).then_some(Precondition::Match),
+            None => self
+                .unmodified_since
+                .is_some_and(|since| modified > since)
+                .then_some(Precondition::UnmodifiedSince),
         };
         changed.or(match &self.none_matches {
-            Some(tags) => has_tag(tags, etag).then_some("If-None-Match"),
-            None => self.modified_since.is_some_and(|since| modified <= since).then_some("If-Modified-Since"),
+            Some(tags) => has_tag(tags, etag).then_some(Precondition::NoneMatch),
+            None => self
+                .modified_since
+                .is_some_and(|since| modified <= since)
+                .then_some(Precondition::ModifiedSince),
         })
     }
 }
 
-fn failed(name: &str) -> Error {
-    Code::PreconditionFailed
-        .because(format_args!("the condition `{name}` does not hold"))
-        .with("Condition", name)
+impl Precondition {
+    /// Returns the error that names the header, with a prefix before `If-`.
+    fn error(self, prefix: &str) -> Error {
+        let header = match self {
+            Self::Match => "If-Match",
+            Self::UnmodifiedSince => "If-Unmodified-Since",
+            Self::NoneMatch => "If-None-Match",
+            Self::ModifiedSince => "If-Modified-Since",
+        };
+        let name = format!("{prefix}{header}");
+        Code::PreconditionFailed
+            .because(format_args!("the condition `{name}` does not hold"))
+            .with("Condition", &name)
+    }
 }
 
 pub(crate) fn has_tag(tags: &str, etag: &str) -> bool {
