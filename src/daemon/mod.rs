@@ -34,6 +34,8 @@ pub mod root_disk;
 #[cfg(feature = "sim")]
 pub mod sample;
 pub mod serving;
+#[cfg(test)]
+mod side_by_side_tests;
 pub mod text;
 pub mod units;
 pub mod watch;
