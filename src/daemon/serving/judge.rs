@@ -118,8 +118,7 @@ mod tests {
     fn is_ready(group: u32, silent: &[u64], full: &[u64]) -> bool {
         let mut cluster = ClusterReport::default();
         for node in 1..=3 {
-            let mut member = ClusterMember::default();
-            member.node = node;
+            let mut member = ClusterMember { node, ..ClusterMember::default() };
             member.version = (!silent.contains(&node)).then(String::new);
             member.leads.extend((node == 2).then_some(group));
             member.problems.extend(full.contains(&node).then(|| Problem::new(ProblemKind::LogFull, "", "")));
@@ -146,11 +145,9 @@ mod tests {
     /// Returns whether node 1 ends its start while shard 1 stalls on it. Each node has one problem.
     fn starts(leader: Option<u64>, problem: impl Fn(u32) -> Problem) -> bool {
         let group = ShardId(1).group();
-        let mut cluster = ClusterReport::default();
-        cluster.node = 1;
+        let mut cluster = ClusterReport { node: 1, ..ClusterReport::default() };
         for node in 1..=3 {
-            let mut member = ClusterMember::default();
-            member.node = u64::from(node);
+            let mut member = ClusterMember { node: node.into(), ..ClusterMember::default() };
             member.version = Some(String::new());
             member.leads.extend((leader == Some(member.node)).then_some(group.0));
             member.problems.push(problem(node));
