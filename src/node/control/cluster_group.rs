@@ -87,6 +87,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
         addresses: Rc::clone(addresses),
         admission: Rc::clone(admission),
         began_empty: group.figures().last.index.0 == 0 && !group.is_log_lost(),
+        has_spent_permit: Cell::new(false),
         group,
         levels,
         facts,

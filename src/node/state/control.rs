@@ -27,6 +27,8 @@ pub(crate) struct Control {
     pub(crate) group: Group<ClusterState>,
     /// Whether the node had never been in a cluster when it was opened.
     pub(crate) began_empty: bool,
+    /// Whether the node has spent its permit since it was opened.
+    pub(crate) has_spent_permit: Cell<bool>,
     /// Level that this node has promised, and what it knows of the others'.
     pub(crate) levels: Rc<LevelKeeper>,
     /// Versions and disks of the other members.

@@ -81,8 +81,11 @@ pub(crate) async fn bootstrap(control: &Control, within: Nanos) -> Result<(), Bo
     // The permit goes last, so that no other refusal costs it. The call blocks the core, which has no cluster to serve.
     if let Founding::ByPermit(permit) = founding
         && is_empty(control)
+        && !control.has_spent_permit.get()
     {
         permit.spend().map_err(|why| not_allowed(control, &why))?;
+        // A second call that comes before the group has its members takes part in the same founding.
+        control.has_spent_permit.set(true);
     }
     let addresses = control.addresses.borrow().clone();
     let members = lives.iter().map(|(member, incarnation)| {
