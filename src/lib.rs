@@ -13,6 +13,7 @@
 //! | task | call |
 //! |---|---|
 //! | start a node, and get a shard of it | [`Builder::start`], [`Engine::shard`] |
+//! | start a node from `node.toml`, for the commands of `ringway` | `start` (feature `server`) |
 //! | write a file | [`Shard::put`], with bytes or with a file from [`Shard::create`] |
 //! | delete, rename, copy or register files; change several at once, or on a condition | [`Shard::commit`] |
 //! | register a file without waiting for other nodes | [`Shard::enqueue`] |
@@ -41,12 +42,13 @@
 //! | feature | effect |
 //! |---|---|
 //! | `daemon`, on by default | builds the program `ringway`; an embedder does not need it |
+//! | `server` | `start` and `Node`: the configuration file, the admin endpoint, the page, the metrics and S3 |
 //! | `tokio-uring`, `glommio` | run a node's cores inside an executor of the embedder ([`admin::guest`]) |
 //! | `testing` | `TestCluster`, for the tests of an embedder |
 //! | `serde` | serialises status types, ids and cursors |
 //! | `backup` | backups and restores as calls of the library |
 //! | `pull` | copies of a directory without a cluster, as calls of the library (`admin::copy`) |
-//! | `capi` | the C interface, for `cargo cbuild` (`docs/embedding.md` in the source) |
+//! | `capi` | the C interface with `server`, for `cargo cbuild` (`docs/embedding.md` in the source) |
 //! | `sim` | opens the inside of the crate to its own tests, without any promise of stability |
 #![cfg_attr(
     not(all(feature = "sim", feature = "daemon")),
@@ -66,6 +68,8 @@ pub struct EmbeddingPage;
 // The names of an embedder. tests/tidy/public_api limits their number.
 pub use base::error::{Error, ErrorKind};
 pub use base::ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+#[cfg(feature = "server")]
+pub use daemon::node::{Node, start};
 pub use embed::builder::Builder;
 pub use embed::log::{Log, LogReader};
 pub use handles::checked_file::CheckedFile;

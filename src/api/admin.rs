@@ -107,6 +107,15 @@ pub mod members {
     pub use crate::shard::types::placement::PlacementChange;
 }
 
+/// Settings and reports of a node that [`start`](crate::start) runs from its configuration file.
+#[cfg(feature = "server")]
+pub mod node {
+    pub use crate::daemon::admin::access::ReloadReport;
+    pub use crate::daemon::host::Host;
+    pub use crate::daemon::node::Options;
+    pub use crate::daemon::recent::log_layer;
+}
+
 /// Work on the data root of a stopped node.
 pub mod offline {
     pub use crate::embed::commands::{adopt, recover_secured, rejoin, seal, take};

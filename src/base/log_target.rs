@@ -15,6 +15,8 @@ pub(crate) const GROWING: &str = "ringway::growing";
 pub(crate) const HOST: &str = "ringway::host";
 /// Small durable records.
 pub(crate) const JOURNAL: &str = "ringway::journal";
+/// Start, reloads and shutdown of a node from its configuration file. They were the program's in 0.1.19.
+pub(crate) const LIFECYCLE: &str = "ringway::cli";
 /// Work on a stopped node.
 pub(crate) const OFFLINE: &str = "ringway::offline";
 /// Proposals and barriers of a shard.

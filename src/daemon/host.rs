@@ -10,6 +10,7 @@ use crate::shard::types::error::OpenError;
 /// Executor of a node's cores.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "daemon", derive(clap::ValueEnum))]
+#[non_exhaustive]
 pub enum Host {
     /// Threads of Ringway's own.
     #[default]
@@ -32,7 +33,7 @@ type Run = fn(GuestCore) -> Result<(), String>;
 
 /// Threads of the executors. A pinned node has none.
 #[derive(Debug)]
-pub struct Executors(Vec<JoinHandle<Result<(), String>>>);
+pub(crate) struct Executors(Vec<JoinHandle<Result<(), String>>>);
 
 #[cfg(feature = "tokio-uring")]
 const TOKIO_URING: Option<Run> = Some(|core| {
@@ -54,7 +55,7 @@ const GLOMMIO: Option<Run> = None;
 
 impl Host {
     /// Returns the host with this name, as the configuration file and `status` write it.
-    pub fn named(text: &str) -> Option<Self> {
+    pub(crate) fn named(text: &str) -> Option<Self> {
         match text {
             "pinned" => Some(Self::Pinned),
             "tokio-uring" => Some(Self::TokioUring),
@@ -64,7 +65,7 @@ impl Host {
     }
 
     /// Checks that the binary supports this host.
-    pub fn check(self) -> Result<(), NotBuilt> {
+    pub(crate) fn check(self) -> Result<(), NotBuilt> {
         self.guest().map(|_run| ())
     }
 
@@ -79,7 +80,7 @@ impl Host {
     }
 
     /// Opens a node on this host, which the binary must support. The executors end after the engine was shut down.
-    pub fn open(self, builder: Builder) -> Result<(Engine, Executors), OpenError> {
+    pub(crate) fn open(self, builder: Builder) -> Result<(Engine, Executors), OpenError> {
         let Some(run) = self.guest().expect("it was checked") else {
             return Ok((builder.open()?, Executors(Vec::new())));
         };
@@ -101,16 +102,11 @@ impl Host {
 }
 
 impl Executors {
-    /// Whether an executor has ended. The node has then ended too.
-    pub fn have_ended(&self) -> bool {
-        self.0.iter().any(JoinHandle::is_finished)
-    }
-
     /// Waits until all executors have ended.
     ///
     /// # Errors
     /// An executor ended before the node was shut down. The text gives the reason.
-    pub fn join(self) -> Result<(), String> {
+    pub(crate) fn join(self) -> Result<(), String> {
         let ended = self.0.into_iter().map(|thread| {
             thread.join().unwrap_or_else(|_panic| Err("the executor of a core has panicked".to_owned()))
         });

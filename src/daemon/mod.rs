@@ -1,5 +1,6 @@
-//! Node as a process: configuration file, admin endpoint, metrics and automatic registration of files.
+//! Node from a configuration file: admin endpoint, metrics and automatic registration of files.
 //!
+//! - `node` starts and stops all other parts. `access` reads its secrets, certificates and keys.
 //! - `config` reads the configuration file, and `host` opens the node on the configured executor.
 //! - `admin` answers the requests that `http` receives. `metrics` writes the status for Prometheus.
 //! - `overview` gathers and judges the whole cluster, and `page` shows that in a browser.
@@ -9,25 +10,28 @@
 //! - `buckets` lists, makes and restores buckets for an operator, and lets their objects expire.
 //! - `keys` adds and removes the access keys of the cluster, and compares those of the nodes' files.
 //! - `names` follows members whose address changes.
-//! - `root_disk` notices that the disk of the data root is not mounted.
+//! - `root_disk` notices that the disk of the data root is not mounted, and `open_files` that descriptors are few.
 
+pub mod access;
 mod address;
-mod admin;
+pub(crate) mod admin;
 pub mod buckets;
 pub mod clock;
 mod config;
 pub mod cuts;
 pub mod home;
-mod host;
+pub(crate) mod host;
 mod http;
 pub mod keys;
 mod metrics;
-pub mod names;
+mod names;
+pub(crate) mod node;
+pub mod open_files;
 pub mod overview;
 mod page;
 mod passing;
 pub mod presets;
-pub mod recent;
+pub(crate) mod recent;
 #[cfg(test)]
 mod reference_tests;
 pub mod root_disk;
@@ -41,7 +45,7 @@ pub mod units;
 pub mod watch;
 
 pub use address::{Address, AddressError, local_address};
-pub use admin::access::{AdminAccess, AdminRules, EndedBody, ReloadReport, time_proof};
+pub use admin::access::{AdminAccess, AdminRules, EndedBody, time_proof};
 pub use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub use admin::content::{ChunksBody, ChunksReport, ContentBody};
 pub use admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
@@ -63,5 +67,5 @@ pub use config::changeable::{Changeable, TlsFiles, Values};
 pub use config::file::{Cores, FileError, NodeFile, Registering};
 pub use config::load::{Loaded, load, load_installed};
 pub use config::s3::{S3Part, local_s3_url, plain_s3_url};
-pub use host::{Executors, Host};
 pub use http::{Document, ErrorBody};
+pub use node::{choose_host, wait_for_config};

@@ -1,11 +1,9 @@
-//! Limit of open files: the part that a node needs, and the messages if it is too low. The
-//! process has raised its soft limit to the hard one.
+//! Limit of open files: the part that a node needs, and the messages if it is too low.
 
 use std::{fs, io};
 
-use ringway::admin::config::NodeConfig;
-
-use super::output::count;
+use crate::base::config::NodeConfig;
+use crate::base::log_target;
 
 /// Open files of a shard at rest.
 const SHARD_FILES: u64 = 12;
@@ -15,15 +13,17 @@ const NODE_FILES: u64 = 256;
 const CORE_FILES: u64 = 8;
 /// Connections of such a core with one peer. Each side dials for Raft, files, growing files, and to help other cores.
 const PEER_FILES: u64 = 8;
-const REMEDY: &str = "raise the hard limit (`ulimit -n`, systemd LimitNOFILE=, docker --ulimit nofile=)";
+const SETTINGS: &str = "`ulimit -n`, systemd LimitNOFILE=, docker --ulimit nofile=";
 
 /// Warns if a node could not hold all shards. It starts all the same, because placement may give it fewer.
 pub(crate) fn check(node: &NodeConfig) {
     let needed = needed(node);
     if let Some(limit) = limit().filter(|limit| *limit < needed) {
-        let shards = count(node.shards, "shard");
+        let shards = if node.shards == 1 { "1 shard".to_owned() } else { format!("{} shards", node.shards) };
         tracing::warn!(
-            "a node that holds {shards} needs about {needed} open files, and the limit is {limit}; {REMEDY}"
+            target: log_target::LIFECYCLE,
+            "a node that holds {shards} needs about {needed} open files, and the limit is {limit}; raise it \
+             ({SETTINGS})"
         );
     }
 }
@@ -40,7 +40,7 @@ fn needed(node: &NodeConfig) -> u64 {
 }
 
 /// Adds the limit and the remedy to the message of a command that has run out of descriptors.
-pub(crate) fn explain(message: String) -> String {
+pub fn explain(message: String) -> String {
     // The errors of the library have the kernel's error as a text only.
     if !message.contains(&io::Error::from_raw_os_error(libc::EMFILE).to_string()) {
         return message;
@@ -48,12 +48,12 @@ pub(crate) fn explain(message: String) -> String {
     let limit = limit().map_or_else(|| "too low".to_owned(), |limit| limit.to_string());
     format!(
         "{message}; the limit of open files is {limit}, and a node needs about {NODE_FILES} and {SHARD_FILES} for each \
-         shard; {REMEDY}"
+         shard; raise the hard limit ({SETTINGS})"
     )
 }
 
 /// Returns the limit of open files.
-pub(crate) fn limit() -> Option<u64> {
+pub fn limit() -> Option<u64> {
     let limits = fs::read_to_string("/proc/self/limits").ok()?;
     limits.split_once("Max open files")?.1.split_whitespace().next()?.parse().ok()
 }

@@ -1,13 +1,15 @@
 //! Latest events of the log, for `GET /v1/log`. The flags for standard error do not affect them.
+//!
+//! The subscriber belongs to the process, so all nodes of a process share these events.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::field::{Field, Visit};
-use tracing::level_filters::LevelFilter;
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::Context;
@@ -21,6 +23,8 @@ const EVENTS_MAX: usize = 50;
 const TEXT_BYTES_MAX: usize = 1000;
 
 static RECENT: Mutex<VecDeque<LogEvent>> = Mutex::new(VecDeque::new());
+/// Whether a subscriber of this process has got the layer.
+static HAS_LAYER: AtomicBool = AtomicBool::new(false);
 
 /// Event of the log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -39,28 +43,48 @@ pub(crate) struct LogReport {
     pub events: Vec<LogEvent>,
 }
 
+impl LogEvent {
+    fn now(level: Level, text: String) -> Self {
+        let unix_millis = u64::try_from(since_epoch().as_millis()).unwrap_or(u64::MAX);
+        Self { unix_millis, level: level.as_str().to_lowercase(), text }
+    }
+}
+
 impl LogReport {
     pub fn now() -> Self {
+        if !HAS_LAYER.load(Ordering::Relaxed) {
+            let text = "the program that embeds this node keeps no events for it; add \
+                        `ringway::admin::node::log_layer()` to its subscriber";
+            return Self { events: vec![LogEvent::now(Level::WARN, text.to_owned())] };
+        }
         Self { events: RECENT.lock().iter().cloned().collect() }
     }
 }
 
-/// Returns the layer that stores events from level `info` on, without those of the consensus library.
-pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
-    let targets = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
-    Keeper.with_filter(targets)
+/// Returns a layer that keeps the latest events of Ringway from level `info` on. Add it to the program's subscriber, so
+/// that the admin endpoint and `ringway support` have them. The program's own events are not kept.
+///
+/// ```
+/// use tracing_subscriber::prelude::*;
+///
+/// tracing_subscriber::registry().with(ringway::admin::node::log_layer()).init();
+/// ```
+#[must_use]
+pub fn log_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    Keeper.with_filter(Targets::new().with_target("ringway", Level::INFO).with_target("glommio", Level::INFO))
 }
 
 struct Keeper;
 
 impl<S: Subscriber> Layer<S> for Keeper {
+    fn on_layer(&mut self, _subscriber: &mut S) {
+        HAS_LAYER.store(true, Ordering::Relaxed);
+    }
+
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let mut text = Text::default();
         event.record(&mut text);
-        let level = event.metadata().level().as_str().to_lowercase();
-        let now = since_epoch().as_millis();
-        let unix_millis = u64::try_from(now).unwrap_or(u64::MAX);
-        let event = LogEvent { unix_millis, level, text: text.whole() };
+        let event = LogEvent::now(*event.metadata().level(), text.whole());
         let mut recent = RECENT.lock();
         if recent.len() == EVENTS_MAX {
             recent.pop_front();
@@ -105,13 +129,14 @@ mod tests {
 
     #[test]
     fn the_latest_events_are_kept_with_their_values_and_none_is_longer_than_its_limit() {
-        let _mine = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer()));
+        let _mine = tracing::subscriber::set_default(tracing_subscriber::registry().with(log_layer()));
         tracing::debug!("not this");
         for number in 0..EVENTS_MAX {
             tracing::info!(number, "early");
         }
         tracing::warn!(member = %2, path = "a\nb", "does not answer");
         tracing::error!("{}", "é".repeat(TEXT_BYTES_MAX));
+        tracing::error!(target: "embedder", "nor this");
         let events = LogReport::now().events;
         assert_eq!(events.len(), EVENTS_MAX);
         assert_eq!((&events[0].text[..], &events[0].level[..]), ("early number=2", "info"));

@@ -319,8 +319,8 @@ impl Builder {
         Self { follows_cuts: true, ..self }
     }
 
-    /// Names the shards whose directories this node watches. A repair replaces none of their files before the watcher
-    /// has told which ones a user has written to.
+    /// Names the shards whose directories this node watches, and pins them. A repair replaces none of their files
+    /// before the watcher has told which ones a user has written to.
     #[doc(hidden)]
     #[must_use]
     pub fn watched(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
@@ -444,6 +444,9 @@ impl Builder {
         }
         let (defaults, mailboxes) = CoreParts::new(self.config, secrets, boot_id(), SLEEP_AFTER)?;
         make_directories(&defaults.config, &self.owners)?;
+        let mut assigned = self.assigned;
+        assigned
+            .extend(Vec::from_iter(self.watched.iter().copied().filter(|shard| !assigned.contains(shard))));
         let parts = CoreParts {
             resolver: self.resolver,
             scrub_period: self.scrub_period,
@@ -456,7 +459,7 @@ impl Builder {
             owners: self.owners,
             health_rules: self.health,
             first_copies: self.first_copies,
-            assigned: self.assigned,
+            assigned,
             founding: self.founding.with_members(defaults.config.members.len()),
             trash: Some(TrashIndex::new(self.trash)),
             ..defaults

@@ -9,7 +9,7 @@ use crate::base::problems::ProblemKind;
 use crate::node::state::core_node::CoreNode;
 use crate::raft::{Group, Machine};
 use crate::shard::Shard;
-use crate::state::cluster::{LeaseId, Role};
+use crate::state::cluster::Role;
 use crate::uring::Core;
 
 /// Fact about a node's fitness for clients.
@@ -34,8 +34,6 @@ pub enum Fitness {
     LacksGrowingFile(ShardId),
     /// A shard works together with other nodes.
     InContact,
-    /// The node holds the writer lease of a shard.
-    Writer,
 }
 
 /// Returns the facts of the current core.
@@ -65,7 +63,6 @@ pub(crate) fn of_core(node: &CoreNode) -> Vec<Fitness> {
         config.core_of(id.group()) == node.parts.index && node.parts.duties.has_copy(config.node, *id)
     };
     for id in (0..config.shards).map(ShardId).filter(is_here) {
-        facts.extend(node.parts.duties.held(LeaseId::writer(id)).map(|_| Fitness::Writer));
         match node.shards.get(&id) {
             Some(shard) => of_shard(node, &shard, &mut facts),
             None => facts.push(stalled(node, id.group(), Vec::new(), format!("shard {id} is not open"))),

@@ -67,6 +67,7 @@ pub(crate) enum Action<'a> {
     RunEngine(ShardId, &'a str),
     AddKey,
     RemoveKey,
+    Reload,
 }
 
 /// Text for an operator, as it reads with each kind of [`Tools`]. The macro `advice!` makes one from actions.
@@ -157,6 +158,7 @@ impl Action<'_> {
             Self::RunEngine(shard, engine) => format!("`ringway run --shard {shard} -- {engine}`"),
             Self::AddKey => "`ringway key add ID`".to_owned(),
             Self::RemoveKey => "`ringway key remove ID`".to_owned(),
+            Self::Reload => "`ringway reload`".to_owned(),
         }
     }
 
@@ -206,6 +208,7 @@ impl Action<'_> {
             Self::DeleteFile => "`Shard::commit` of `Batch::delete`".to_owned(),
             Self::RestoreMissingFiles => "`ShardAdmin::restore_missing_files`".to_owned(),
             Self::CreateBackup => "`Backups::create`".to_owned(),
+            Self::Reload => "`Node::reload`".to_owned(),
             Self::RestoreBucket
             | Self::ListDeletions
             | Self::ConfirmDeletions

@@ -1,38 +1,41 @@
 //! Secrets, certificates and tokens, read from their files.
 
-use std::path::Path;
-
-use ringway::admin::access::{Access, CertificateRole, Certificates};
-use ringway::internal::{UnstatedLinks, keeps_plain_links, signer_of};
-use ringway::status::Problem;
-
-use super::{s3_certificate, secret};
-use crate::cli::process::exit::{Exit, Failure};
+use super::s3_certificate;
+use super::secret::{self, read_public};
+use crate::base::error::{Error, ErrorKind};
+use crate::base::log_target;
+use crate::base::problems::Problem;
+use crate::daemon::admin::access::AdminRules;
 use crate::daemon::clock::since_epoch;
-use crate::daemon::{AdminRules, Changeable, Loaded, TlsFiles, plain_s3_url};
+use crate::daemon::config::changeable::{Changeable, TlsFiles};
+use crate::daemon::config::load::Loaded;
+use crate::daemon::config::s3::plain_s3_url;
+use crate::net::auth::{CertificateRole, Certificates, UnstatedLinks, signer_of};
+use crate::node::root::plain_links::keeps_plain_links;
 use crate::s3;
+use crate::shard::types::access::Access;
 
 /// Secrets, certificates and tokens of a node, from the files that its configuration names.
-pub(crate) struct ReadAccess {
+pub struct ReadAccess {
     pub(crate) secret: String,
     pub(crate) previous: Option<String>,
-    pub(crate) tls: Option<OwnTls>,
+    pub tls: Option<OwnTls>,
     pub(crate) unstated: UnstatedLinks,
     plain_beyond_loopback: bool,
-    pub(crate) admin: AdminRules,
-    pub(crate) s3: Option<s3::Rules>,
+    pub admin: AdminRules,
+    pub s3: Option<s3::Rules>,
 }
 
 /// Certificates of this process, and their files.
-pub(crate) struct OwnTls {
-    pub(crate) files: TlsFiles,
+pub struct OwnTls {
+    pub files: TlsFiles,
     pub(crate) role: CertificateRole,
-    pub(crate) certificates: Certificates,
+    pub certificates: Certificates,
 }
 
 /// Reads all files of a node. The certificate must have the node's number. Its other flaws do not prevent a start,
-/// because the node can still be read, and takes up a better file by itself.
-pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
+/// because the node can still be read, and loads a better file by itself.
+pub fn read(loaded: &Loaded) -> Result<ReadAccess, Error> {
     let (secret, token) = secret::read_with_token(&loaded.secret_file)?;
     let previous = loaded.previous_secret_file.as_deref().map(secret::read_with_token).transpose()?;
     let (previous, earlier) = previous.unzip();
@@ -55,7 +58,7 @@ pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
             "s3.url: {url} is beyond loopback, and objects would cross the network unencrypted; give it https, or set \
              `s3.plain_beyond_loopback = true` where the network is trusted"
         );
-        return Err(Failure::new(Exit::Config, why));
+        return Err(Error::new(ErrorKind::Config, why));
     }
     let unstated = UnstatedLinks { implies_tls, has_plain_url: plain_url.is_some() };
     Ok(ReadAccess { secret, previous, tls, unstated, plain_beyond_loopback, admin, s3 })
@@ -63,7 +66,7 @@ pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
 
 /// Reads the certificates of a node. Version 0.1.19 has ignored those without a `tls` line, so its root starts without
 /// them if they cannot be used.
-fn own_tls(loaded: &Loaded) -> Result<Option<OwnTls>, Failure> {
+fn own_tls(loaded: &Loaded) -> Result<Option<OwnTls>, Error> {
     let Changeable { tls: Some(files), implies_tls, admin_tls, .. } = &loaded.changeable else {
         return Ok(None);
     };
@@ -77,8 +80,8 @@ fn own_tls(loaded: &Loaded) -> Result<Option<OwnTls>, Failure> {
         Ok(tls)
     });
     match read {
-        Err(failure) if is_optional => {
-            tracing::warn!("the certificates are not used: {}", failure.message);
+        Err(error) if is_optional => {
+            tracing::warn!(target: log_target::LIFECYCLE, "the certificates are not used: {error}");
             Ok(None)
         }
         read => read.map(Some),
@@ -90,7 +93,7 @@ fn s3_rules(
     tls: Option<&OwnTls>,
     secret: &str,
     previous: Option<&str>,
-) -> Result<s3::Rules, Failure> {
+) -> Result<s3::Rules, Error> {
     let (keys, keys_digests) = s3_keys(&settings, secret, previous)?;
     let tls = tls.map(|tls| s3_tls(&tls.files, &tls.certificates)).transpose()?;
     let certificate = settings.certificate.as_ref().map(s3_certificate::read).transpose()?;
@@ -102,22 +105,22 @@ pub(crate) fn s3_keys(
     settings: &s3::Settings,
     secret: &str,
     previous: Option<&str>,
-) -> Result<(s3::Keys, Vec<String>), Failure> {
+) -> Result<(s3::Keys, Vec<String>), Error> {
     let text =
         settings.keys_file.as_deref().map(|path| secret::read_private("access keys", path)).transpose()?;
     let keys = s3::Keys::read(&String::from_utf8_lossy(&text.unwrap_or_default())).map_err(|why| {
-        let failure = Failure::new(Exit::Config, why);
-        settings.keys_file.iter().fold(failure, |failure, path| failure.at(path.display()))
+        let error = Error::new(ErrorKind::Config, why);
+        settings.keys_file.iter().fold(error, |error, path| error.context(path.display()))
     })?;
     let digests = [secret].into_iter().chain(previous).map(|secret| keys.digest(secret)).collect();
     Ok((keys, digests))
 }
 
 /// Checks that the endpoint for S3 can work. A flaw of the rules in force does not hold up other changes.
-pub(crate) fn check_s3(rules: &s3::Rules, in_force: Option<&s3::Rules>) -> Result<(), Failure> {
+pub fn check_s3(rules: &s3::Rules, in_force: Option<&s3::Rules>) -> Result<(), Error> {
     let is_new = |flaw: &&String| in_force.is_none_or(|old| !old.settings.flaws.contains(flaw));
     if let Some(flaw) = rules.settings.flaws.iter().find(is_new) {
-        return Err(Failure::new(Exit::Config, flaw));
+        return Err(Error::new(ErrorKind::Config, flaw));
     }
     if in_force.is_none_or(|old| s3_certificate::differs(rules, old)) {
         s3_certificate::check(rules)?;
@@ -126,18 +129,18 @@ pub(crate) fn check_s3(rules: &s3::Rules, in_force: Option<&s3::Rules>) -> Resul
 }
 
 /// Returns the TLS settings of the endpoint for S3.
-pub(crate) fn s3_tls(files: &TlsFiles, certificates: &Certificates) -> Result<s3::Tls, Failure> {
+pub(crate) fn s3_tls(files: &TlsFiles, certificates: &Certificates) -> Result<s3::Tls, Error> {
     let found = Certificates::decode(&read_public(&files.authority)?);
     let mut authority = rustls::RootCertStore::empty();
     authority.add_parsable_certificates(
-        found.map_err(|why| Failure::new(Exit::Config, why).at(files.authority.display()))?,
+        found.map_err(|why| Error::new(ErrorKind::Config, why).context(files.authority.display()))?,
     );
     Ok(s3::Tls { own: signer_of(certificates), authority: authority.into() })
 }
 
 impl ReadAccess {
     /// Returns the access with which the node proves itself.
-    pub(crate) fn access(&self) -> Result<Access, Failure> {
+    pub fn access(&self) -> Result<Access, Error> {
         let access = access(&self.secret, self.previous.as_deref(), self.tls.as_ref())?;
         Ok(access.with_plain_beyond_loopback(self.plain_beyond_loopback).with_unstated_links(self.unstated))
     }
@@ -145,7 +148,7 @@ impl ReadAccess {
 
 impl OwnTls {
     /// Reads the files. A private key that other users can read is refused.
-    pub(crate) fn read(files: TlsFiles, role: CertificateRole) -> Result<Self, Failure> {
+    pub fn read(files: TlsFiles, role: CertificateRole) -> Result<Self, Error> {
         let authority = read_public(&files.authority)?;
         let own = read_public(&files.certificate)?;
         let key =
@@ -157,7 +160,7 @@ impl OwnTls {
                     "key" => &files.key,
                     _ => &files.certificate,
                 };
-                Failure::new(Exit::Config, error.why).at(file.display())
+                Error::new(ErrorKind::Config, error.why).context(file.display())
             })?;
         // The mode is checked last, because a certificate without a key may be public. The cause is then the lack.
         if key.is_none() {
@@ -167,14 +170,16 @@ impl OwnTls {
     }
 
     /// Checks that peers would accept the certificate now.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub fn check(&self) -> Result<(), Error> {
         let checked = self.certificates.check(self.role, now());
-        checked.map_err(|error| Failure::new(Exit::Config, error.why).at(self.files.certificate.display()))
+        checked.map_err(|error| {
+            Error::new(ErrorKind::Config, error.why).context(self.files.certificate.display())
+        })
     }
 
     /// Checks that these certificates may replace those in force. A flaw that the same chain has already does not hold
     /// up other changes, such as the removal of a leaked secret or authority.
-    pub(crate) fn check_after(&self, in_force: Option<&Self>) -> Result<(), Failure> {
+    pub(crate) fn check_after(&self, in_force: Option<&Self>) -> Result<(), Error> {
         match in_force {
             Some(old) if self.certificates.has_chain_of(&old.certificates) && old.check().is_err() => Ok(()),
             _ => self.check(),
@@ -182,7 +187,7 @@ impl OwnTls {
     }
 
     /// Returns a problem if peers would refuse the certificate, now or soon.
-    pub(crate) fn problem(&self) -> Option<Problem> {
+    pub fn problem(&self) -> Option<Problem> {
         Some(
             self.certificates
                 .problem(self.role, now())?
@@ -191,19 +196,15 @@ impl OwnTls {
     }
 }
 
-/// Reads a file or a pipe that others may read, such as one with certificates.
-pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, Failure> {
-    secret::read_file_or_pipe(path).map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
-}
-
-pub(crate) fn access(secret: &str, previous: Option<&str>, tls: Option<&OwnTls>) -> Result<Access, Failure> {
-    let access = Access::new(secret, previous).map_err(|error| Failure::new(Exit::Config, error))?;
+/// Returns the access of a process with these secrets and certificates.
+pub fn access(secret: &str, previous: Option<&str>, tls: Option<&OwnTls>) -> Result<Access, Error> {
+    let access = Access::new(secret, previous).map_err(|error| Error::new(ErrorKind::Config, error))?;
     Ok(match tls {
         Some(tls) => access.with_tls(tls.files.mode, tls.certificates.clone()),
         None => access,
     })
 }
 
-pub(super) fn now() -> u64 {
+fn now() -> u64 {
     since_epoch().as_secs()
 }

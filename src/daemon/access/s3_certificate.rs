@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use ringway::internal::signer;
-use ringway::status::{Problem, ProblemKind, Severity};
 use rustls::sign::CertifiedKey;
 use x509_parser::parse_x509_certificate;
 
-use super::credentials::{now, read_public};
-use super::secret::read_private;
-use crate::cli::process::exit::{Exit, Failure};
+use super::secret::{read_private, read_public};
+use crate::base::error::{Error, ErrorKind};
+use crate::base::problems::{Problem, ProblemKind, Severity};
+use crate::daemon::clock::since_epoch;
+use crate::net::auth::signer;
 use crate::s3::{CertificateFiles, Rules};
 
 const DAY_SECONDS: u64 = 24 * 3600;
@@ -17,11 +17,11 @@ const DAY_SECONDS: u64 = 24 * 3600;
 const SKEW_SECONDS: u64 = 60;
 
 /// Reads the chain and its key. A key that other users can read is refused.
-pub(crate) fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, Failure> {
+pub(crate) fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, Error> {
     let found = signer(&read_public(&files.chain)?, &read_public(&files.key)?).map_err(|error| {
         let file = if error.part == "key" { &files.key } else { &files.chain };
         let why = error.why.replace("`key_file` or --key-file", "`s3.certificate_key_file`");
-        Failure::new(Exit::Config, why).at(file.display())
+        Error::new(ErrorKind::Config, why).context(file.display())
     })?;
     // The mode is checked last, because a certificate without a key may be public. The cause is then the lack.
     read_private("key", &files.key)?;
@@ -34,18 +34,18 @@ pub(crate) fn differs(one: &Rules, other: &Rules) -> bool {
 }
 
 /// Checks that the certificate is valid now, if there is one.
-pub(crate) fn check(rules: &Rules) -> Result<(), Failure> {
+pub(crate) fn check(rules: &Rules) -> Result<(), Error> {
     let refusal = problem(rules).filter(|problem| problem.severity > Severity::Notice);
-    refusal.map_or(Ok(()), |problem| Err(Failure::new(Exit::Config, problem)))
+    refusal.map_or(Ok(()), |problem| Err(Error::new(ErrorKind::Config, problem)))
 }
 
 /// Returns a problem if clients refuse the certificate for its dates, now or soon.
-pub(crate) fn problem(rules: &Rules) -> Option<Problem> {
+pub fn problem(rules: &Rules) -> Option<Problem> {
     let (_, parsed) = parse_x509_certificate(rules.certificate.as_ref()?.cert.first()?).ok()?;
     let dates = [parsed.validity().not_before, parsed.validity().not_after];
     let [begins_at, ends_at] = dates.map(|date| u64::try_from(date.timestamp()).unwrap_or_default());
     let path = &rules.settings.certificate.as_ref()?.chain;
-    Some(problem_of_dates(begins_at, ends_at, now())?.at_path(path.display().to_string()))
+    Some(problem_of_dates(begins_at, ends_at, since_epoch().as_secs())?.at_path(path.display().to_string()))
 }
 
 fn problem_of_dates(begins_at: u64, ends_at: u64, now: u64) -> Option<Problem> {

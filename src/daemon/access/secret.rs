@@ -1,4 +1,4 @@
-//! `ringway secret new`, and reading of secrets for the other commands.
+//! Reads the files of secrets, keys and certificates.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,89 +6,39 @@ use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Subcommand;
 use parking_lot::Mutex;
-use ringway::OpenError;
-use ringway::admin::access::admin_token;
-use ringway::internal::{create_flushed, replace_durably};
-use serde::Serialize;
 
-use crate::cli::process::exit::{Exit, Failure, at};
-use crate::cli::process::output::{Output, print};
+use crate::base::error::{Error, ErrorKind};
 use crate::daemon::{home, text};
+use crate::embed::token::admin_token;
+use crate::shard::types::error::OpenError;
 
 /// Largest file with secrets, keys or certificates. The bundle of all public authorities has less than 1 MiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// Beginning of a token of `ringway token`.
-pub(crate) const TOKEN_START: &str = "ringway.";
-
-/// `ringway secret`.
-#[derive(Subcommand, Debug)]
-pub(crate) enum SecretCommand {
-    /// Write a new random secret to a file that only its owner can read.
-    New {
-        /// File to create; an existing file is never overwritten.
-        file: PathBuf,
-    },
-}
-
-#[derive(Serialize)]
-struct Made {
-    secret_file: String,
-}
-
-pub(crate) fn run(file: &Path, output: Output) -> Result<(), Failure> {
-    new(file)?;
-    let made = Made { secret_file: file.display().to_string() };
-    print(output, &made, |out| writeln!(out, "created secret: {}", made.secret_file))
-}
-
-/// Writes a new secret. An existing file is never overwritten.
-pub(crate) fn new(path: &Path) -> Result<(), Failure> {
-    let mut random = [0; 32];
-    read_random(&mut random)?;
-    let mut text: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-    text.push('\n');
-    create_flushed(path, text.as_bytes(), 0o600).map_err(|error| {
-        match error.kind() == io::ErrorKind::AlreadyExists {
-            true => Failure::failed("the file exists and is kept; choose another name").at(path.display()),
-            false => at(path)(error),
-        }
-    })
-}
-
-/// Replaces a file durably by one that only its owner can read.
-pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), Failure> {
-    replace_durably(path, text.as_bytes(), 0o600).map_err(at(path))
-}
 
 /// Reads the file of a secret. A file that other users can read is refused, as is a text that is not a secret.
-pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+pub fn read(path: &Path) -> Result<String, Error> {
     read_with_token(path).map(|(text, _)| text)
 }
 
 /// Reads the file of a secret like `read`. Returns also the token for admin endpoints that is derived from the secret.
-pub(crate) fn read_with_token(path: &Path) -> Result<(String, String), Failure> {
-    let bad =
-        |why: &dyn std::fmt::Display| Failure::new(Exit::Config, format!("secret {}: {why}", path.display()));
+pub fn read_with_token(path: &Path) -> Result<(String, String), Error> {
+    let bad = |why: &dyn std::fmt::Display| {
+        Error::new(ErrorKind::Config, format!("secret {}: {why}", path.display()))
+    };
     let text = text::decode(read_private("secret", path)?).map_err(|error| bad(&error))?;
     let token = admin_token(&text)
         .map_err(|error| bad(&if let OpenError::Secret { why } = error { why } else { error.to_string() }))?;
     Ok((text, token))
 }
 
-/// Reads the token for an admin endpoint from a file that has one, or that has the secret from which it is derived.
-pub(crate) fn read_token(path: &Path) -> Result<String, Failure> {
-    let text = String::from_utf8(read_private("secret or token", path)?).unwrap_or_default();
-    if text.starts_with(TOKEN_START) { Ok(text.trim().to_owned()) } else { Ok(read_with_token(path)?.1) }
-}
-
 /// Reads a file that other users may not read.
-pub(crate) fn read_private(what: &str, path: &Path) -> Result<Vec<u8>, Failure> {
-    let bad =
-        |why: &dyn std::fmt::Display| Failure::new(Exit::Config, format!("{what} {}: {why}", path.display()));
+pub fn read_private(what: &str, path: &Path) -> Result<Vec<u8>, Error> {
+    let bad = |why: &dyn std::fmt::Display| {
+        Error::new(ErrorKind::Config, format!("{what} {}: {why}", path.display()))
+    };
     let path = home::expand(Path::new(""), path, env::var_os("HOME"))
         .ok_or_else(|| bad(&format!("it is not {}", home::NOT_EXPANDED)))?;
     let facts = fs::metadata(&path).map_err(|error| bad(&error))?;
@@ -103,8 +53,13 @@ pub(crate) fn read_private(what: &str, path: &Path) -> Result<Vec<u8>, Failure> 
     read_file_or_pipe(&path).map_err(|error| bad(&error))
 }
 
+/// Reads a file or a pipe that others may read, such as one with certificates.
+pub fn read_public(path: &Path) -> Result<Vec<u8>, Error> {
+    read_file_or_pipe(path).map_err(|error| Error::new(ErrorKind::Config, error).context(path.display()))
+}
+
 /// Reads a whole file or pipe, or refuses it for its size.
-pub(super) fn read_file_or_pipe(path: &Path) -> io::Result<Vec<u8>> {
+fn read_file_or_pipe(path: &Path) -> io::Result<Vec<u8>> {
     let bytes = read_beginning(path, FILE_BYTES_MAX + 1)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         let most = FILE_BYTES_MAX >> 20;
@@ -139,16 +94,10 @@ fn is_private(mode: u32, is_provided: bool) -> bool {
     mode & others == 0
 }
 
-/// Fills `out` with random bytes.
-pub(crate) fn read_random(out: &mut [u8]) -> io::Result<()> {
-    const SOURCE: &str = "/dev/urandom";
-    let unread = |error: io::Error| io::Error::new(error.kind(), format!("{SOURCE}: {error}"));
-    File::open(SOURCE).and_then(|mut file| file.read_exact(out)).map_err(unread)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::blocking::new_file::create_flushed;
 
     #[test]
     fn a_file_that_a_service_gets_may_be_read_by_its_group_and_by_nobody_else() {
@@ -168,7 +117,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("wide");
         create_flushed(&path, b"\xff\xfe0\x000\x00", 0o600).expect("written");
-        assert!(read(&path).expect_err("UTF-16").message.contains("save it as UTF-8"));
+        assert!(read(&path).expect_err("UTF-16").to_string().contains("save it as UTF-8"));
     }
 
     #[test]
@@ -176,9 +125,10 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("brief");
         create_flushed(&path, b"abc\n", 0o600).expect("written");
-        let failure = read(&path).expect_err("too short");
-        assert_eq!(failure.exit, Exit::Config);
-        assert!(failure.message.contains("brief") && failure.message.contains("characters"), "{failure:?}");
-        assert!(!failure.message.contains("abc"), "{failure:?}");
+        let error = read(&path).expect_err("too short");
+        assert_eq!(error.kind(), ErrorKind::Config);
+        let message = error.to_string();
+        assert!(message.contains("brief") && message.contains("characters"), "{message}");
+        assert!(!message.contains("abc"), "{message}");
     }
 }

@@ -14,6 +14,7 @@ use crate::s3::Offer;
 
 /// Result of reading the configuration again.
 #[derive(Serialize, Deserialize, Debug)]
+#[non_exhaustive]
 pub struct ReloadReport {
     /// Keys with new values, which the node uses from now on.
     pub changed: Vec<String>,

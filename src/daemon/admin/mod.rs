@@ -2,7 +2,7 @@
 //!
 //! docs/reference/http.md lists the routes with their bodies and answers.
 
-pub(super) mod access;
+pub(crate) mod access;
 pub(super) mod change;
 pub(super) mod content;
 mod current;

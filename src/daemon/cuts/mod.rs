@@ -22,4 +22,4 @@ pub mod stopping;
 mod threads;
 
 pub(crate) use threads::Directory;
-pub use threads::{all, start};
+pub(crate) use threads::{Keepers, all, start};

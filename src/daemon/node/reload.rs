@@ -1,69 +1,55 @@
-//! Takes up a changed configuration while the node runs: `ringway reload`, SIGHUP, new certificates and keys.
+//! Applies changes while the node runs: a reloaded configuration, and renewed certificates and access keys.
 
+use std::io;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::Args;
 use parking_lot::Mutex;
-use ringway::admin::access::Access;
-use ringway::internal::{check_links, name_config_file};
-use ringway::status::{Problem, ProblemKind, ProblemReporter, Severity};
-use ringway::{Engine, block_on};
 
-use crate::cli::access::credentials::{self, ReadAccess};
-use crate::cli::access::renewal::Renewal;
-use crate::cli::access::s3_certificate;
-use crate::cli::access::secret::read_token;
-use crate::cli::client::address::AdminAddress;
-use crate::cli::client::args::EndpointArgs;
-use crate::cli::client::endpoint::{Done, Endpoint, RequestError, client};
-use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::log;
-use crate::cli::process::output::{Output, print};
-use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, Values};
+use super::options::SetLevels;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::job::Job;
+use crate::base::log_target;
+use crate::base::problems::{
+    Action, Advice, Problem, ProblemKind, ProblemReporter, Severity, advice, name_config_file,
+};
+use crate::daemon::access::credentials::{self, ReadAccess};
+use crate::daemon::access::renewal::{POLL_INTERVAL, Renewal};
+use crate::daemon::access::s3_certificate;
+use crate::daemon::admin::access::{AdminAccess, ReloadReport};
+use crate::daemon::config::changeable::{Changeable, Values};
+use crate::daemon::config::load::{Loaded, load};
+use crate::handles::engine::Engine;
+use crate::node::root::plain_links::check_links;
 use crate::s3;
+use crate::shard::types::access::Access;
+use crate::uring::block_on;
 
-/// `ringway reload`.
-#[derive(Args, Debug)]
-pub(crate) struct Reload {
-    /// Configuration of a node on this host. Its admin address and its secret replace the other options.
-    #[arg(long)]
-    config: Option<PathBuf>,
-    /// Admin address or URL of the node to ask. Required without `--config`.
-    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_delimiter = ',')]
-    #[arg(required_unless_present = "config")]
-    endpoint: Vec<AdminAddress>,
-    /// File with the authority of the node's certificate, for an admin address with TLS.
-    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
-    authority_file: Option<PathBuf>,
-    /// File with the cluster's secret, or with a token that permits changes. Required without `--config`.
-    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true, required_unless_present = "config")]
-    secret_file: Option<PathBuf>,
-}
-
-/// Running node that takes up changes.
+/// Running node that applies changes.
 pub(super) struct Running {
     config: PathBuf,
     engine: Engine,
     admin: Arc<AdminAccess>,
     s3: Option<s3::Server>,
+    set_levels: Option<SetLevels>,
     /// Configuration with which the node was opened.
     opened: Values,
-    /// Problems of the configuration that was taken up last.
+    /// Problems of the configuration that was loaded last.
     problems: ProblemReporter,
     state: Mutex<State>,
-    /// Reporter of a configuration that could not be taken up.
+    /// Reporter of a configuration that could not be applied.
     refused: ProblemReporter,
-    /// Reporter of a renewed certificate that could not be taken up.
+    /// Reporter of a renewed certificate that could not be applied.
     refused_certificate: ProblemReporter,
     /// Reporter of the certificate for the clients of S3.
     s3_certificate: ProblemReporter,
-    /// Reporter of a changed file of access keys that could not be taken up.
+    /// Reporter of a changed file of access keys that could not be applied.
     refused_keys: ProblemReporter,
 }
 
 struct State {
-    /// Configuration that was taken up last.
+    /// Configuration that was loaded last.
     values: Values,
     read: ReadAccess,
     renewal: Renewal,
@@ -76,9 +62,9 @@ impl State {
         Self {
             values,
             read,
-            renewal: Renewal::new(),
-            s3_renewal: Renewal::new(),
-            keys_renewal: Renewal::new(),
+            renewal: Renewal::default(),
+            s3_renewal: Renewal::default(),
+            keys_renewal: Renewal::default(),
         }
     }
 }
@@ -89,25 +75,27 @@ impl Running {
         engine: Engine,
         admin: Arc<AdminAccess>,
         s3: Option<s3::Server>,
+        set_levels: Option<SetLevels>,
         changeable: Changeable,
         read: ReadAccess,
     ) -> Self {
-        let Changeable { values, tls_unused, .. } = changeable;
         let problems = engine.problem_reporter();
-        problems.set(tls_unused);
-        let whole_path = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
-        name_config_file(&problems, whole_path.display().to_string());
-        let state = Mutex::new(State::new(values.clone(), read));
+        problems.set(unused_keys(&changeable, set_levels.is_some()));
+        // The process may change its directory before a reload.
+        let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+        name_config_file(&problems, config.display().to_string());
+        let state = Mutex::new(State::new(changeable.values.clone(), read));
         let refused = engine.problem_reporter();
         let refused_certificate = engine.problem_reporter();
         Self {
-            config: config.to_owned(),
+            config,
             s3_certificate: engine.problem_reporter(),
             refused_keys: engine.problem_reporter(),
             engine,
             admin,
             s3,
-            opened: values,
+            set_levels,
+            opened: changeable.values,
             problems,
             state,
             refused,
@@ -115,8 +103,13 @@ impl Running {
         }
     }
 
-    pub(super) fn engine(&self) -> &Engine {
-        &self.engine
+    /// Starts the job that applies renewed certificates and access keys.
+    pub(super) fn renew(self: Arc<Self>) -> io::Result<Job> {
+        Job::periodic("ringway-renewal", POLL_INTERVAL, move |_| {
+            self.renew_certificates();
+            self.renew_keys();
+            ControlFlow::Continue(())
+        })
     }
 
     pub(super) fn s3(&self) -> Option<&s3::Server> {
@@ -124,10 +117,10 @@ impl Running {
     }
 
     /// Reads the configuration and all files that it names again. Nothing changes if one of them cannot be used.
-    pub(super) fn reload(&self) -> Result<ReloadReport, String> {
+    pub(super) fn reload(&self) -> Result<ReloadReport, Error> {
         let reloaded = self.read_again();
-        let problem = |what, remedy| {
-            Problem::new(ProblemKind::ConfigNotInForce, what, remedy)
+        let problem = |what, remedy: Advice| {
+            Problem::advising(ProblemKind::ConfigNotInForce, what, remedy)
                 .at_path(self.config.display().to_string())
         };
         if reloaded.is_ok() {
@@ -138,50 +131,50 @@ impl Running {
             Ok(report) => Some(
                 problem(
                     format!("these keys have changed: {}", report.needs_restart.join(", ")),
-                    "restart the node",
+                    "restart the node".into(),
                 )
                 .with_severity(Severity::Notice),
             ),
             Err(why) => Some(problem(
                 format!("the configuration was not read again, and nothing was changed: {why}"),
-                "correct it, and run `ringway reload`",
+                advice!("correct it, and run {}", Action::Reload),
             )),
         });
         reloaded
     }
 
-    fn read_again(&self) -> Result<ReloadReport, String> {
-        let loaded = daemon::load(&self.config).map_err(|error| error.to_string())?;
-        let read = credentials::read(&loaded).map_err(|failure| failure.message)?;
-        let access = read.access().map_err(|failure| failure.message)?;
+    fn read_again(&self) -> Result<ReloadReport, Error> {
+        let loaded = load(&self.config).map_err(|error| Error::new(ErrorKind::Config, error))?;
+        let read = credentials::read(&loaded)?;
+        let access = read.access()?;
         let mut state = self.state.lock();
         if let Some(new) = &read.tls {
-            new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
+            new.check_after(state.read.tls.as_ref())?;
         } else if read.unstated.implies_tls && state.read.tls.is_some() {
             let why = "the certificates cannot be used; `ringway config check --config CONFIG` says why";
-            return Err(why.to_owned());
+            return Err(Error::new(ErrorKind::Config, why));
         }
         // The node keeps the addresses of its start, and its next start has those of the file.
         for config in [self.engine.config(), &loaded.node] {
-            check_links(config, access.clone()).map_err(|error| error.to_string())?;
+            check_links(config, access.clone())?;
         }
         if let Some(new) = &read.s3 {
-            credentials::check_s3(new, state.read.s3.as_ref()).map_err(|failure| failure.message)?;
+            credentials::check_s3(new, state.read.s3.as_ref())?;
         }
-        log::set(loaded.changeable.log.as_deref())?;
+        self.set_levels.iter().try_for_each(|set| set(loaded.changeable.log.as_deref()))?;
         let report = self.report(&loaded, &read, &state);
         let Loaded { node, changeable, .. } = loaded;
-        let set = self.engine.admin().set_rates(node.transfer.rates).wait();
-        set.map_err(|error| error.to_string())?;
+        self.engine.admin().set_rates(node.transfer.rates).wait()?;
         let timeouts = changeable.timeouts;
-        block_on(self.engine.admin().set_connection_timeouts(timeouts)).map_err(|error| error.to_string())?;
-        block_on(self.engine.admin().set_access(access)).map_err(|error| error.to_string())?;
+        block_on(self.engine.admin().set_connection_timeouts(timeouts))?;
+        block_on(self.engine.admin().set_access(access))?;
         self.admin.set(read.admin.clone());
         self.s3.iter().zip(&read.s3).for_each(|(server, rules)| server.set_rules(rules.clone()));
-        self.problems.set(changeable.tls_unused);
+        self.problems.set(unused_keys(&changeable, self.set_levels.is_some()));
         *state = State::new(changeable.values, read);
         tracing::info!(
-            changed = report.changed.join(", "),
+            target: log_target::LIFECYCLE,
+             changed = report.changed.join(", "),
             needs_restart = report.needs_restart.join(", "),
             "the configuration was read again"
         );
@@ -209,10 +202,10 @@ impl Running {
         ReloadReport { changed, needs_restart }
     }
 
-    /// Takes up renewed certificates. Other changes of the configuration wait for a reload.
-    pub(super) fn look_at_certificates(&self) {
+    /// Applies renewed certificates. Other changes of the configuration wait for a reload.
+    fn renew_certificates(&self) {
         let mut state = self.state.lock();
-        self.s3_certificate.set(self.look_at_s3_certificate(&mut state));
+        self.s3_certificate.set(self.renew_s3_certificate(&mut state));
         let State {
             read: ReadAccess { secret, previous, tls: Some(tls), unstated, admin, s3, .. },
             renewal,
@@ -223,10 +216,10 @@ impl Running {
         };
         let mode = tls.files.mode;
         let files = tls.files.clone();
-        renewal.look(tls, |new| {
-            let access = Access::new(secret, previous.as_deref()).map_err(Failure::failed)?;
+        renewal.poll_certificates(tls, |new| {
+            let access = Access::new(secret, previous.as_deref())?;
             let access = access.with_tls(mode, new.clone()).with_unstated_links(*unstated);
-            block_on(self.engine.admin().set_access(access)).map_err(Failure::failed)?;
+            block_on(self.engine.admin().set_access(access))?;
             admin.tls = admin.tls.is_some().then(|| new.https());
             self.admin.set(admin.clone());
             if let Some((server, rules)) = self.s3.as_ref().zip(s3.as_mut()) {
@@ -239,37 +232,36 @@ impl Running {
         self.refused_certificate.set(renewal.refusal().map(problem));
     }
 
-    /// Takes up a changed file of access keys.
-    pub(super) fn look_at_keys(&self) {
+    /// Applies a changed file of access keys.
+    fn renew_keys(&self) {
         let mut state = self.state.lock();
         let State { read: ReadAccess { secret, previous, admin, s3, .. }, keys_renewal, .. } = &mut *state;
         let Some((server, rules)) = self.s3.as_ref().zip(s3.as_mut()) else { return };
         let read = || credentials::s3_keys(&rules.settings, secret, previous.as_deref());
-        let changed =
-            rules.settings.keys_file.as_ref().and_then(|file| keys_renewal.look_at_keys(file, read));
+        let changed = rules.settings.keys_file.as_ref().and_then(|file| keys_renewal.poll_keys(file, read));
         if let Some((keys, digests)) = changed.filter(|(keys, _)| *keys != rules.keys) {
             rules.keys = keys;
             rules.keys_digests = digests;
             server.set_rules(rules.clone());
             admin.s3 = Some(s3::Offer::of(rules).into());
             self.admin.set(admin.clone());
-            tracing::info!("the changed file of access keys is in use");
+            tracing::info!(target: log_target::LIFECYCLE, "the changed file of access keys is in use");
         }
         let problem = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "correct the file");
         self.refused_keys.set(keys_renewal.refusal().map(problem));
     }
 
-    /// Takes up a renewed certificate for the clients of S3, and returns its problems.
-    fn look_at_s3_certificate(&self, state: &mut State) -> Vec<Problem> {
+    /// Applies a renewed certificate for the clients of S3, and returns its problems.
+    fn renew_s3_certificate(&self, state: &mut State) -> Vec<Problem> {
         let Some((server, rules)) = self.s3.as_ref().zip(state.read.s3.as_mut()) else { return Vec::new() };
         let Some(files) = rules.settings.certificate.clone() else { return Vec::new() };
-        state.s3_renewal.look_at(&[&files.chain, &files.key], || {
+        state.s3_renewal.poll(&[&files.chain, &files.key], || {
             let new = s3::Rules { certificate: Some(s3_certificate::read(&files)?), ..rules.clone() };
             if s3_certificate::differs(&new, rules) {
                 s3_certificate::check(&new)?;
                 server.set_rules(new.clone());
                 *rules = new;
-                tracing::info!("the new certificate for S3 is in use");
+                tracing::info!(target: log_target::LIFECYCLE, "the new certificate for S3 is in use");
             }
             Ok(())
         });
@@ -278,43 +270,12 @@ impl Running {
     }
 }
 
-/// Runs `ringway reload`.
-pub(crate) fn run(args: &Reload, output: Output) -> Result<(), Failure> {
-    let report = match &args.config {
-        Some(config) => reload_node_of(config)?,
-        None => {
-            let token = read_token(args.secret_file.as_ref().expect("clap requires it without --config"))?;
-            let node =
-                EndpointArgs { endpoint: args.endpoint.clone(), authority_file: args.authority_file.clone() };
-            client(&node)?.with_token(&token).post("/v1/reload", &Done {}).map_err(failure)?
-        }
-    };
-    print(output, &report, |out| {
-        for (what, keys) in [("taken up", &report.changed), ("needs a restart", &report.needs_restart)] {
-            keys.iter().try_for_each(|key| writeln!(out, "{what}: {key}"))?;
-        }
-        if report.changed.is_empty() && report.needs_restart.is_empty() {
-            writeln!(out, "nothing has changed")?;
-        }
-        Ok(())
-    })
-}
-
-/// Lets the node with this configuration read it again.
-fn reload_node_of(config: &Path) -> Result<ReloadReport, Failure> {
-    let loaded = daemon::load(config)?;
-    let node = Endpoint::of_node(&loaded)?;
-    let request = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
-    match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
-        // The node learns a new secret only by this reload.
-        (Err(error), Some(previous)) if error.is_unauthorized() => {
-            request(read_token(previous)?).map_err(failure)
-        }
-        (answer, _) => answer.map_err(failure),
-    }
-}
-
-/// Returns the failure of a reload. A node refuses one if it cannot use its configuration.
-fn failure(error: RequestError) -> Failure {
-    if error.is_conflict() { Failure { exit: Exit::Config, ..error.into() } } else { error.into() }
+/// Returns the problems of the keys that have no effect.
+fn unused_keys(changeable: &Changeable, sets_levels: bool) -> Vec<Problem> {
+    let log = (changeable.log.is_some() && !sets_levels).then(|| {
+        let what = "the key `log` has no effect: the program that embeds the node sets the levels of its log";
+        let remedy = "remove the key, or let that program apply it by `Options::log_levels`";
+        Problem::new(ProblemKind::ConfigNotInForce, what, remedy).with_severity(Severity::Notice)
+    });
+    changeable.tls_unused.clone().into_iter().chain(log).collect()
 }

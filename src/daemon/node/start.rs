@@ -1,101 +1,118 @@
 //! Start of a node: the waits for its own name and for older members, and the settings that depend on its surroundings.
 
+use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fmt, io, thread};
 
-use ringway::{Engine, NoAnswer, OpenError};
+use crate::base::error::{Error, ErrorKind};
+use crate::base::job::Job;
+use crate::base::log_target;
+use crate::base::problems::{Action, Advice, Tools};
+use crate::daemon::address::{Address, AddressError};
+use crate::daemon::config::file::FileError;
+use crate::daemon::config::load::{Loaded, load};
+use crate::daemon::host::Host;
+use crate::handles::engine::Engine;
+use crate::shard::types::error::OpenError;
+use crate::shard::types::reply::NoAnswer;
 
-use super::systemd;
-use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::stop::{pause, reload_signal};
-use crate::daemon::{self, Address, AddressError, FileError, Host, Loaded};
-
-/// Interval between two look-ups of the node's name, and between two looks at a node that is not ready.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between two look-ups of the node's name, two openings of an old root, and two polls of its readiness.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which the caller is asked whether the start waits on.
+const ASK_INTERVAL: Duration = Duration::from_millis(50);
 /// Time after which a node without a name reads its file again, and repeats its warning.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Function that gets the reason for a wait, and returns whether the wait goes on.
+type KeepWaiting<'a> = &'a mut dyn FnMut(&str) -> bool;
+
 /// Reads the configuration, and waits until the node's own names resolve: a new pod gets its name after its start.
-/// Returns `None` if the node is told to stop first.
-pub(super) fn load(path: &Path, stop: &AtomicBool) -> Result<Option<Loaded>, Failure> {
-    let reload = reload_signal()?;
-    while !stop.load(Ordering::Relaxed) {
-        let error = match daemon::load(path) {
-            Ok(loaded) => return Ok(Some(loaded)),
+pub fn wait_for_config(path: &Path, keep_waiting: KeepWaiting<'_>) -> Result<Loaded, Error> {
+    loop {
+        let error = match load(path) {
+            Ok(loaded) => return Ok(loaded),
             Err(error) => error,
         };
         let FileError::Address { source: AddressError::Unresolved { given, .. }, .. } = &error else {
-            return Err(Failure::new(Exit::Config, error));
+            return Err(Error::new(ErrorKind::Config, error));
         };
         // The level is that of an error, so that `--quiet` does not hide why the node is not there.
-        tracing::error!("{error}; the node waits for its own name; correct the file if the name is wrong");
-        systemd::waiting(&format!("waiting until {given:?} resolves"));
+        tracing::error!(
+            target: log_target::LIFECYCLE,
+            "{error}; the node waits for its own name; correct the file if the name is wrong"
+        );
         let begun = Instant::now();
         loop {
-            pause(LOOK_INTERVAL);
-            if stop.load(Ordering::Relaxed)
-                || reload.swap(false, Ordering::Relaxed)
-                || begun.elapsed() >= WARN_INTERVAL
-                || given.parse::<Address>().and_then(|name| name.resolve()).is_ok()
-            {
+            pause(keep_waiting, &format!("waiting until {given:?} resolves"), &error)?;
+            let resolves = || given.parse::<Address>().and_then(|name| name.resolve()).is_ok();
+            if begun.elapsed() >= WARN_INTERVAL || resolves() {
                 break;
             }
         }
     }
-    systemd::stopping();
-    Ok(None)
 }
 
-/// Repeats the opening of an old root while a member runs an older version. Returns `None` if the node is told to stop.
+/// Retries the opening of an old root while a member runs an older version.
 pub(super) fn outwait_older_members<T>(
-    stop: &AtomicBool,
+    keep_waiting: KeepWaiting<'_>,
     open: impl Fn() -> Result<T, OpenError>,
-) -> Result<Option<T>, OpenError> {
+) -> Result<T, Error> {
     let mut warned: Option<Instant> = None;
-    while !stop.load(Ordering::Relaxed) {
+    loop {
         let error = match open() {
             Err(error @ OpenError::OlderMember { .. }) => error,
-            opened => return opened.map(Some),
+            opened => return Ok(opened?),
         };
         if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
             warned = Some(Instant::now());
-            tracing::error!("the node waits: {error}");
-            systemd::waiting("waiting until no member runs an older version");
+            tracing::error!(target: log_target::LIFECYCLE, "the node waits: {error}");
         }
-        pause(LOOK_INTERVAL);
+        pause(keep_waiting, "waiting until no member runs an older version", &error)?;
     }
-    systemd::stopping();
-    Ok(None)
 }
 
 /// Returns the executor of the node's cores.
-pub(super) fn host(given: Option<Host>, loaded: &Loaded) -> Result<Host, Failure> {
+pub fn choose_host(given: Option<Host>, loaded: &Loaded) -> Result<Host, Error> {
     let host = given.unwrap_or(loaded.host);
-    host.check().map_err(|error| Failure::new(Exit::Usage, error))?;
+    host.check().map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
     if host != Host::Pinned && loaded.node.cores.pin {
-        let exit = if given.is_some() { Exit::Usage } else { Exit::Config };
-        return Err(Failure::new(exit, "cores.pin binds threads of the host `pinned`, and no other's"));
+        let kind = if given.is_some() { ErrorKind::InvalidInput } else { ErrorKind::Config };
+        return Err(Error::new(kind, "cores.pin binds threads of the host `pinned`, and no other's"));
     }
     Ok(host)
 }
 
 /// Warns once the node is ready if the cluster has another number of copies than the file, where 0 means no number.
-pub(super) fn compare_copies(engine: Engine, configured: u32) -> io::Result<()> {
+pub(super) fn compare_copies(engine: Engine, configured: u32, tools: Tools) -> io::Result<Option<Job>> {
     if configured == 0 {
-        return Ok(());
+        return Ok(None);
     }
-    let compare = move || {
-        while matches!(engine.status().wait().map(|status| status.ready), Ok(false) | Err(NoAnswer::Busy)) {
-            thread::sleep(LOOK_INTERVAL);
+    let job = Job::periodic("ringway-copies", RETRY_INTERVAL, move |_| {
+        if matches!(engine.status().wait().map(|status| status.ready), Ok(false) | Err(NoAnswer::Busy)) {
+            return ControlFlow::Continue(());
         }
         let present = engine.admin().placement().wait().ok().and_then(|placement| placement.copies);
         if let Some(present) = present.filter(|present| *present != configured) {
             tracing::warn!(
-                "`copies = {configured}` has no effect: the cluster has {present}; use `ringway cluster replicas`"
+                target: log_target::LIFECYCLE,
+                "`copies = {configured}` has no effect: the cluster has {present}; use {}",
+                Advice::from(Action::SetCopies(configured)).text(tools)
             );
         }
-    };
-    thread::Builder::new().name("ringway-copies".to_owned()).spawn(compare).map(drop)
+        ControlFlow::Break(())
+    });
+    job.map(Some)
+}
+
+/// Sleeps until the next attempt, unless the caller ends the wait.
+fn pause(keep_waiting: KeepWaiting<'_>, reason: &str, cause: &dyn fmt::Display) -> Result<(), Error> {
+    let began = Instant::now();
+    while began.elapsed() < RETRY_INTERVAL {
+        if !keep_waiting(reason) {
+            return Err(Error::new(ErrorKind::Interrupted, cause).context("the start has stopped waiting"));
+        }
+        thread::sleep(ASK_INTERVAL);
+    }
+    Ok(())
 }

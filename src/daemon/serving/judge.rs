@@ -60,8 +60,7 @@ fn judge_alone(engine: &Engine, facts: &[Fitness], is_starting: bool) -> Result<
             | Fitness::LacksVote(_)
             | Fitness::LacksGrowingFile(_)
             | Fitness::Stalled { .. }
-            | Fitness::InContact
-            | Fitness::Writer => {}
+            | Fitness::InContact => {}
         }
     }
     match lacking_last_cut(engine).into_iter().find(|shard| waits_for(*shard)) {

@@ -10,6 +10,6 @@ mod gate;
 mod hand_over;
 mod judge;
 
-pub use gate::{begin_stop, is_in_a_balancer, is_stopping, probe, start};
-pub use hand_over::hand_over;
+pub(crate) use gate::{begin_stop, is_in_a_balancer, is_stopping, probe, start};
+pub(crate) use hand_over::hand_over;
 pub use judge::takes_no_entries;

@@ -47,6 +47,7 @@ pub(crate) use mapped::{flush_mappings, has_writers, is_on_ext4_or_xfs, is_on_pl
 pub(crate) use page_cache::{drop_cached, has_true_direct_io, is_cached};
 pub use process_group::{Foreground, ProcessGroup, ignore_terminal_stops};
 pub use ring::KernelRing;
+pub(crate) use send_file::block_broken_pipe;
 pub use setup::KernelOptions;
 #[cfg(feature = "backup")]
 pub(crate) use sync_all::syncfs_reports_errors;

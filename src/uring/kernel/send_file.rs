@@ -20,6 +20,13 @@ fn only_broken_pipe() -> libc::sigset_t {
     set
 }
 
+/// Blocks SIGPIPE for good in this thread, and in all threads that it starts. Their writes then only fail.
+pub(crate) fn block_broken_pipe() {
+    let pipe = only_broken_pipe();
+    // SAFETY: the set lives through the call, and the old mask is not requested.
+    unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, &raw const pipe, ptr::null_mut()) };
+}
+
 /// Whether a SIGPIPE is pending for this thread.
 fn is_pending() -> bool {
     let mut pending = only_broken_pipe();

@@ -19,9 +19,10 @@ use super::process::output::{Output, print, write};
 use super::process::stop::{
     end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_own_writes, survive_stray_signals,
 };
-use super::process::{limit, log, open_files};
+use super::process::{limit, log};
 use super::run::runner;
 use super::{backup, bucket, help, up};
+use crate::daemon::open_files;
 
 /// Version of the program, and the highest level of a cluster that it supports.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (level ", env!("CARGO_PKG_VERSION_PATCH"), ")");

@@ -23,9 +23,9 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 use x509_parser::parse_x509_certificate;
 
-use super::credentials::read_public;
 use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, print};
+use crate::daemon::access::secret::read_public;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::units::{DAY, Unit};
 

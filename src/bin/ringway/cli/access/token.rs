@@ -8,10 +8,10 @@ use ringway::admin::access::{TokenRight, limited_token};
 use ringway::admin::members::JoinToken;
 use serde::Serialize;
 
-use super::credentials::now;
 use super::secret;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, make_private, print};
+use crate::daemon::clock::since_epoch;
 use crate::daemon::units::{DAY, Unit};
 
 /// `ringway token`.
@@ -49,7 +49,7 @@ struct Made {
 pub(crate) fn make_token(args: &Token, output: Output) -> Result<(), Failure> {
     let (_, token) = secret::read_with_token(&args.secret_file)?;
     let right = if args.read_only { TokenRight::Read } else { TokenRight::Change };
-    let ends_at = args.days.map(|time| now() + time.as_secs());
+    let ends_at = args.days.map(|time| since_epoch().as_secs() + time.as_secs());
     let made = Made { token: limited_token(&token, right, ends_at) };
     make_private()?;
     print(output, &made, |out| writeln!(out, "{}", made.token))

@@ -24,10 +24,10 @@ use super::args::{EndpointArgs, ReadArgs, WriteArgs};
 use super::bearer::{Bearer, Refusal};
 use super::choice::{Wanted, choose};
 use super::silence::{GivenUp, watched};
-use crate::cli::access::credentials::read_public;
 use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
+use crate::daemon::access::secret::read_public;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::{
     ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, local_address,

@@ -8,9 +8,9 @@ use clap::{Args, ValueEnum};
 use ringway::admin::access::{Access, CertificateRole};
 use ringway::admin::config::TlsMode;
 
-use crate::cli::access::credentials::{OwnTls, access};
 use crate::cli::access::secret;
 use crate::cli::process::exit::{Exit, Failure};
+use crate::daemon::access::credentials::{OwnTls, access};
 use crate::daemon::{TlsFiles, home};
 
 /// Secret that `serve` and `pull` share.

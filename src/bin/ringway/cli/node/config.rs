@@ -12,14 +12,14 @@ use ringway::internal::{CORES_MAX, Permit, check_links, create_flushed, project_
 use ringway::status::Problem;
 use serde::Serialize;
 
-use super::start;
-use crate::cli::access::credentials::{self, OwnTls, ReadAccess};
 use crate::cli::access::s3_keys::{self, KEYS_FILE};
-use crate::cli::access::{certs, s3_certificate, secret};
+use crate::cli::access::{certs, secret};
 use crate::cli::cluster::placement;
 use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, count, print, shell_word};
+use crate::daemon::access::credentials::{self, OwnTls, ReadAccess};
+use crate::daemon::access::s3_certificate;
 use crate::daemon::{self, Address};
 
 /// `ringway config`.
@@ -287,9 +287,9 @@ pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
     tls.iter().try_for_each(OwnTls::check)?;
     s3.iter()
         .try_for_each(|rules| credentials::check_s3(rules, None))
-        .map_err(|why| why.at(config.display()))?;
-    start::host(None, &loaded)
-        .map_err(|failure| Failure::new(Exit::Config, failure.message).at(config.display()))?;
+        .map_err(|why| why.context(config.display()))?;
+    daemon::choose_host(None, &loaded)
+        .map_err(|error| Failure::new(Exit::Config, error).at(config.display()))?;
     let levels = loaded.changeable.log.as_deref().unwrap_or_default();
     log::targets_of("log", levels).map_err(|why| Failure::new(Exit::Config, why).at(config.display()))?;
     check_root(&loaded)?;

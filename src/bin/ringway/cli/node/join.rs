@@ -21,7 +21,6 @@ use super::config::PLAIN;
 use super::join_s3::{self, Newcomer};
 use super::lifecycle::{self, Node};
 use super::start;
-use crate::cli::access::credentials;
 use crate::cli::access::secret::{read_private, write_private};
 use crate::cli::client::address::AdminAddress;
 use crate::cli::client::args::EndpointArgs;
@@ -29,6 +28,7 @@ use crate::cli::client::endpoint::client_within;
 use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, shell_word};
 use crate::cli::process::stop::stop_signal;
+use crate::daemon::access::credentials;
 use crate::daemon::{InviteBody, InviteReport, Loaded, root_disk};
 
 /// Time to wait for the answer of a seed.
@@ -156,7 +156,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     let seeds = seeds(args);
     let undecided = args.root.join(UNDECIDED);
     let is_again = undecided.exists();
-    let given = read_private("token", &args.token_file).and_then(|bytes| {
+    let given = read_private("token", &args.token_file).map_err(Failure::from).and_then(|bytes| {
         let token = JoinToken::parse(&String::from_utf8_lossy(&bytes));
         token.map_err(|error| Failure::new(Exit::Config, error).at(args.token_file.display()))
     });

@@ -3,7 +3,6 @@
 mod applicant;
 pub(super) mod config;
 pub(super) mod doctor;
-mod farewell;
 pub(super) mod founding;
 pub(super) mod join;
 mod join_s3;

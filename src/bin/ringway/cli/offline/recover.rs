@@ -8,10 +8,10 @@ use ringway::admin::offline::{RecoverRequest, Recovery, recover_secured};
 use ringway::status::GroupId;
 use serde::Serialize;
 
-use crate::cli::access::credentials;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print, shown};
 use crate::daemon;
+use crate::daemon::access::credentials;
 
 /// Number of paths printed for a shard. The JSON output has all of them.
 const PATHS_SHOWN: usize = 20;

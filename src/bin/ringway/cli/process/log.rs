@@ -11,6 +11,7 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
+use ringway::admin::node::log_layer;
 use ringway::status::Problem;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -21,7 +22,6 @@ use tracing_subscriber::{Layer, reload};
 
 use super::log_queue::LogQueue;
 use super::output::InOrder;
-use crate::daemon::recent;
 use crate::s3;
 
 /// Levels that hold unless a setting replaces them. A misspelt level counts as a target, and must not hide warnings.
@@ -123,7 +123,7 @@ pub(crate) fn start(verbose: u8, quiet: bool) {
     let lines =
         tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(is_colourful).with_target(false);
     let (filter, handle) = reload::Layer::new(choose("RUST_LOG", given));
-    tracing_subscriber::registry().with(recent::layer()).with(lines.with_filter(filter)).init();
+    tracing_subscriber::registry().with(log_layer()).with(lines.with_filter(filter)).init();
     let set = move |new: Option<Targets>| {
         // Without a subscriber, there is no log to change.
         let _ended = handle.reload(choose("the key `log`", new));

@@ -6,7 +6,6 @@ pub(super) mod limit;
 pub(super) mod log;
 mod log_queue;
 pub(super) mod moment;
-pub(super) mod open_files;
 pub(super) mod output;
 pub(super) mod progress_bar;
 pub(super) mod stop;

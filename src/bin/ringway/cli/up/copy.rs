@@ -19,7 +19,7 @@ use super::import::{Content, Item};
 use super::plan::Plan;
 use super::root::write_durably;
 use crate::cli::process::exit::{Exit, Failure, at};
-use crate::cli::process::open_files;
+use crate::daemon::open_files;
 
 /// Folder of a node's directory in which the copies are written.
 const STAGING: &str = "import";

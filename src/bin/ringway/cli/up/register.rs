@@ -15,8 +15,8 @@ use super::plan::Plan;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError, each_segment};
 use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::open_files;
 use crate::daemon::ChangeBody;
+use crate::daemon::open_files;
 
 /// Maximum number of files in a batch.
 const BATCH_FILES: usize = 1000;
