@@ -196,6 +196,13 @@ void ringway_config_free(struct RingwayConfig *config);
 enum RingwayResult ringway_open(struct RingwayConfig *config,
                                 struct RingwayEngine **engine);
 
+// Starts the node of a configuration file as `ringway node` does, and stores it in `*engine`. The node has the admin
+// endpoint and S3 that the file names, and renews its certificates by itself. The call returns when the node listens,
+// and `ringway_bootstrap` then founds a new cluster. `ringway_stop` hands the node's work over first, and fails if the
+// last commits of a directory may be on this node only. Since interface 4.
+enum RingwayResult ringway_start(const char *path,
+                                 struct RingwayEngine **engine);
+
 // Founds the cluster, and waits until all first members have answered. Later calls change nothing, so that every node
 // may call this at each start. After `ringway_config_never_found`, an empty node waits for its cluster instead.
 enum RingwayResult ringway_bootstrap(const struct RingwayEngine *engine);
@@ -235,7 +242,7 @@ enum RingwayResult ringway_config_plain_beyond_loopback(struct RingwayConfig *co
 
 // Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
 // `ringway_config_tls`. A certificate that peers would refuse gives `RINGWAY_RESULT_INVALID`, and the node keeps its
-// settings. Since interface 2.
+// settings. So does a node of `ringway_start`, which reads its files. Since interface 2.
 enum RingwayResult ringway_set_tls(const struct RingwayEngine *engine,
                                    int32_t mode,
                                    const char *authority,

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 use zeroize::Zeroizing;
 
 use super::pointers::{borrowed, freed, handle, required, store, text};
@@ -15,11 +17,12 @@ use super::{Fault, RingwayResult, c_text, call};
 use crate::api::admin::ShardError;
 use crate::api::admin::access::Access;
 use crate::api::admin::members::BootstrapError;
+use crate::api::admin::node::log_layer;
 use crate::api::admin::trash::TrashRules;
 use crate::base::ids::{ClusterId, NodeId, ShardId};
 use crate::base::limits::BOOTSTRAP_TIMEOUT;
 use crate::embed::builder::Builder;
-use crate::{Engine, NoAnswer, OpenError, Shard};
+use crate::{Engine, Error, ErrorKind, NoAnswer, Node, OpenError, Shard, start};
 
 /// Description of a node that is not open yet.
 pub struct RingwayConfig {
@@ -30,14 +33,36 @@ pub struct RingwayConfig {
 /// Running node.
 pub struct RingwayEngine {
     pub(super) node: Engine,
-    /// Secret without certificates. Its lock keeps two renewals from reaching the cores in different orders.
-    pub(super) access: Mutex<Access>,
+    pub(super) origin: Origin,
     /// Stop of the node, whose end every caller waits for.
     stop: Once,
     is_stopping: AtomicBool,
 }
 
+/// Call that has made a node.
+pub(super) enum Origin {
+    /// `ringway_open`, with the secret without certificates. Its lock keeps two renewals from reaching the cores in
+    /// different orders.
+    Opened(Mutex<Access>),
+    /// `ringway_start`, with its node until that stops.
+    Started(Mutex<Option<Node>>),
+}
+
 impl RingwayEngine {
+    fn new(node: Engine, origin: Origin) -> Self {
+        Self { node, origin, stop: Once::new(), is_stopping: AtomicBool::new(false) }
+    }
+
+    fn stop(&self) -> Result<(), Error> {
+        let mut stopped = Ok(());
+        self.is_stopping.store(true, Ordering::Release);
+        self.stop.call_once(|| match &self.origin {
+            Origin::Opened(_) => self.node.clone().shut_down(),
+            Origin::Started(node) => stopped = node.lock().take().map_or(Ok(()), Node::shut_down),
+        });
+        stopped
+    }
+
     pub(super) fn shard(&self, shard: u32) -> Result<Shard, Fault> {
         self.node.shard(ShardId(shard)).map_err(Fault::invalid)
     }
@@ -199,9 +224,31 @@ pub unsafe extern "C" fn ringway_open(
             );
             Fault::new(if is_invalid { RingwayResult::Invalid } else { RingwayResult::Failed }, error)
         })?;
+        store(engine, handle(RingwayEngine::new(node, Origin::Opened(access))));
+        Ok(())
+    })
+}
+
+/// Starts the node of a configuration file as `ringway node` does, and stores it in `*engine`. The node has the admin
+/// endpoint and S3 that the file names, and renews its certificates by itself. The call returns when the node listens,
+/// and `ringway_bootstrap` then founds a new cluster. `ringway_stop` hands the node's work over first, and fails if the
+/// last commits of a directory may be on this node only. Since interface 4.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_start(
+    path: *const c_char,
+    engine: *mut *mut RingwayEngine,
+) -> RingwayResult {
+    call(|| {
+        required("engine", engine)?;
+        // A program in C cannot install a subscriber, and this one is private to the library.
+        let _installed_before = tracing_subscriber::registry().with(log_layer()).try_init();
+        let node = start(text("path", path)?).map_err(|error| {
+            let is_invalid = error.kind() == ErrorKind::Config;
+            Fault::new(if is_invalid { RingwayResult::Invalid } else { RingwayResult::Failed }, error)
+        })?;
         store(
             engine,
-            handle(RingwayEngine { node, access, stop: Once::new(), is_stopping: AtomicBool::new(false) }),
+            handle(RingwayEngine::new(node.engine().clone(), Origin::Started(Mutex::new(Some(node))))),
         );
         Ok(())
     })
@@ -278,12 +325,7 @@ pub unsafe extern "C" fn ringway_text_free(text: *mut c_char) {
 /// This call may be repeated, and may come from a callback, but not from a signal handler. Since interface 2.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_stop(engine: *const RingwayEngine) -> RingwayResult {
-    call(|| {
-        let engine = borrowed("engine", engine)?;
-        engine.is_stopping.store(true, Ordering::Release);
-        engine.stop.call_once(|| engine.node.clone().shut_down());
-        Ok(())
-    })
+    call(|| borrowed("engine", engine)?.stop().map_err(|error| Fault::new(RingwayResult::Failed, error)))
 }
 
 /// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first. No
@@ -291,9 +333,7 @@ pub unsafe extern "C" fn ringway_stop(engine: *const RingwayEngine) -> RingwayRe
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_shut_down(engine: *mut RingwayEngine) {
     call(|| {
-        if let Some(engine) = freed(engine) {
-            engine.node.shut_down();
-        }
-        Ok(())
+        let stopped = freed(engine).map_or(Ok(()), |engine| engine.stop());
+        stopped.map_err(|error| Fault::new(RingwayResult::Failed, error))
     });
 }

@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::open::change;
+use super::open::{Origin, change};
 use super::pointers::{borrowed, text};
 use super::{Fault, RingwayConfig, RingwayEngine, RingwayResult, call};
 use crate::api::admin::access::{CertificateRole, Certificates};
@@ -47,7 +47,7 @@ pub unsafe extern "C" fn ringway_config_plain_beyond_loopback(config: *mut Ringw
 
 /// Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
 /// `ringway_config_tls`. A certificate that peers would refuse gives `RINGWAY_RESULT_INVALID`, and the node keeps its
-/// settings. Since interface 2.
+/// settings. So does a node of `ringway_start`, which reads its files. Since interface 2.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_set_tls(
     engine: *const RingwayEngine,
@@ -58,11 +58,14 @@ pub unsafe extern "C" fn ringway_set_tls(
 ) -> RingwayResult {
     call(|| {
         let engine = borrowed("engine", engine)?;
+        let Origin::Opened(access) = &engine.origin else {
+            return Err(Fault::invalid("the node reads its certificates from files; replace these"));
+        };
         let mode = mode_of(mode)?;
         let certificates = certificates(authority, certificate, key)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         certificates.check(CertificateRole::Node(engine.node.config().node), now).map_err(Fault::invalid)?;
-        let access = engine.access.lock();
+        let access = access.lock();
         Ok(block_on(engine.node.admin().set_access(access.clone().with_tls(mode, certificates)))?)
     })
 }

@@ -1,11 +1,16 @@
 //! Runs programs in C and Python with the shared library of `examples/c/library.rs`.
 
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Output};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
 
+use crate::cluster::fleet::Fleet;
+use crate::s3::store::Store;
 use support::binary::{built, has_program};
 use support::ports;
+use support::wait::{PATIENCE, until};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const LIBRARY: &str = "examples/libringway_c.so";
@@ -20,10 +25,16 @@ fn told(output: &Output) -> String {
 /// Compiles a program with the header of this folder, runs it in an empty directory, and returns its output.
 fn run_c(source: impl AsRef<Path>, include: &str, args: &[String]) -> String {
     let dir = tempfile::tempdir().expect("made");
-    let (program, mut cc) = (dir.path().join("program"), Command::new("cc"));
-    cc.current_dir(ROOT).args(["-std=c11", "-pthread", "-Wall", "-Wextra", "-Werror", "-I", include, "-o"]);
-    told(&cc.arg(&program).arg(source.as_ref()).arg(built(LIBRARY)).output().expect("cc runs"));
+    let program = compile(source.as_ref(), include, dir.path());
     told(&Command::new(program).args(args).current_dir(dir.path()).output().expect("it runs"))
+}
+
+fn compile(source: &Path, include: &str, dir: &Path) -> PathBuf {
+    let program = dir.join("program");
+    let mut cc = Command::new("cc");
+    cc.current_dir(ROOT).args(["-std=c11", "-pthread", "-Wall", "-Wextra", "-Werror", "-I", include, "-o"]);
+    told(&cc.arg(&program).arg(source).arg(built(LIBRARY)).output().expect("cc runs"));
+    program
 }
 
 fn replicates(folder: &str, include: &str) {
@@ -116,4 +127,60 @@ fn threads_share_handles_and_a_stop_ends_their_calls() {
         let told = run_c("tests/system/capi/threads.c", "include", &addresses);
         assert_eq!(told, format!("version {} has stopped\n", env!("CARGO_PKG_VERSION")));
     }
+}
+
+/// Returns for each thread of a process, the first one first, whether SIGPIPE would end the process there.
+fn dies_of_broken_pipe(process: u32) -> Vec<bool> {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("it runs");
+    let states = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("status")).ok());
+    let has_signal =
+        |mask: &str| u64::from_str_radix(mask, 16).expect("a mask") >> (libc::SIGPIPE - 1) & 1 == 1;
+    let is_spared = |line: &str| {
+        let (name, mask) = line.split_once(":\t").unwrap_or_default();
+        ["SigBlk", "SigIgn", "SigCgt"].contains(&name) && has_signal(mask)
+    };
+    // A thread that is just ending has no signals, and counts no threads.
+    let living = states.filter(|state| !state.contains("Threads:\t0"));
+    living.map(|state| !state.lines().any(is_spared)).collect()
+}
+
+#[test]
+fn a_node_from_its_file_answers_commands_and_leaves_the_process_as_it_was() {
+    if !has_program("cc") {
+        return;
+    }
+    let store = Store::prepare(Fleet::temporary(1), "1");
+    let fleet = &store.fleet;
+    // The admin endpoint is the last part to start.
+    let obstacle = TcpListener::bind(fleet.admin[0]).expect("it is free");
+    let mut command = Command::new(compile(Path::new("tests/system/capi/start.c"), "include", &fleet.root));
+    command.arg(fleet.config(1)).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().expect("it runs");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut next_line = || lines.next().expect("a line").expect("text");
+    let mut input = child.stdin.take().expect("piped");
+    let leaves_nothing = || {
+        until("only the first thread is left", || dies_of_broken_pipe(child.id()) == [true]);
+        [fleet.listen[0], store.addresses[0], fleet.admin[0]].into_iter().for_each(ports::until_free);
+    };
+    let refusal = next_line();
+    assert!(refusal.contains("for the admin endpoint"), "{refusal}");
+    drop(obstacle);
+    leaves_nothing();
+
+    writeln!(input).expect("it reads");
+    assert_eq!(next_line(), "running");
+    assert_eq!(fleet.run(1, &["fetch", "table"]).stdout, b"rows");
+    store.done(1, "PUT /pail", b"");
+    fleet.told(1, &["reload"]);
+    let (_, log) = fleet.ask(1, "GET /v1/log", "", PATIENCE).expect("it answers");
+    assert!(log.to_string().contains("the configuration was read again"), "{log}");
+    let threads = dies_of_broken_pipe(child.id());
+    assert!(threads[0] && threads.len() > 1 && !threads[1..].contains(&true), "{threads:?}");
+
+    writeln!(input).expect("it reads");
+    assert_eq!(next_line(), "stopped");
+    leaves_nothing();
+    drop(input);
+    assert!(child.wait().expect("it ends").success());
 }
