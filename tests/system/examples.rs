@@ -6,7 +6,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use support::binary::built;
+use crate::cluster::fleet::Fleet;
+use support::binary::{Running, built};
 use support::wait::with_enough_time;
 
 /// Runs an example until it ends, and returns what it prints.
@@ -68,4 +69,15 @@ fn the_program_of_the_embedding_page_has_25_lines_at_most_and_runs_twice() {
             Command::new(built("examples/minimal")).env("TMPDIR", dir.path()).output().expect("it runs");
         assert_eq!(done.stdout, b"a table, a record\n", "{}", String::from_utf8_lossy(&done.stderr));
     }
+}
+
+#[test]
+fn the_server_of_the_embedding_page_answers_a_command() {
+    assert!(include_str!("../../docs/embedding.md").contains(include_str!("../../examples/server.rs")));
+    let fleet = Fleet::temporary(1);
+    let mut command = Command::new(built("examples/server"));
+    command.arg(fleet.config(1));
+    let mut server = Running::start(command);
+    assert_eq!(server.first_line(), "wrote greetings/1\n");
+    assert_eq!(fleet.run(1, &["fetch", "greetings/1"]).stdout, b"hello");
 }

@@ -28,6 +28,7 @@ mod pull;
 mod reference;
 mod released;
 mod s3;
+mod server;
 mod service;
 mod shared_flushes;
 mod tail;
