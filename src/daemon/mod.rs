@@ -50,6 +50,7 @@ pub use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub use admin::content::{ChunksBody, ChunksReport, ContentBody};
 pub use admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 pub use admin::elsewhere;
+pub use admin::endpoint::Admin;
 pub use admin::health::{
     RestoreBody, RestoreReport, ScrubBody, SegmentRow, SegmentRows, SyncBody, SyncReport,
 };
@@ -58,7 +59,8 @@ pub use admin::members::{
 };
 pub use admin::placement::{PinBody, PlacementBody};
 pub use admin::recovery::RecoveryBody;
-pub use admin::routes::Admin;
+pub use admin::routes;
+pub use admin::segments::SegmentsQuery;
 pub use admin::status::{MembersReport, StatusReport};
 pub use admin::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
 pub use admin::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
@@ -67,5 +69,5 @@ pub use config::changeable::{Changeable, TlsFiles, Values};
 pub use config::file::{Cores, FileError, NodeFile, Registering};
 pub use config::load::{Loaded, load, load_installed};
 pub use config::s3::{S3Part, local_s3_url, plain_s3_url};
-pub use http::{Document, ErrorBody};
+pub use http::{Document, Empty, ErrorBody, Refusal};
 pub use node::{choose_host, wait_for_config};

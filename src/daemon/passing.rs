@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::http::{Answer, ErrorBody, Refusal, unavailable};
+use super::http::{Answer, Refusal, unavailable};
 
 /// Request that one node passes on to another.
 #[derive(Serialize, Deserialize, Debug)]
@@ -23,19 +23,33 @@ pub(super) fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
     [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
 }
 
-/// Returns the answer of another node.
-pub(super) fn answer_of(target: &str, mut bytes: Vec<u8>) -> Result<Answer, Refusal> {
-    let code = match bytes.first_chunk() {
-        Some(code) => u16::from_be_bytes(*code),
-        None => return Err((503, "another node's answer was cut off".to_owned())),
-    };
+/// Returns the content of another node's answer, or its refusal.
+pub(super) fn answer_of(mut bytes: Vec<u8>) -> Result<Vec<u8>, Refusal> {
+    let status = bytes.first_chunk().ok_or_else(|| unavailable("another node's answer was cut off"))?;
+    let status = u16::from_be_bytes(*status);
     bytes.drain(..2);
-    if code != 200 {
-        let problem: Result<ErrorBody, _> = serde_json::from_slice(&bytes);
-        return Err((code, problem.map_or_else(|error| error.to_string(), |problem| problem.error)));
+    if status == 200 {
+        return Ok(bytes);
     }
-    Ok(match target {
-        "/v1/content" | "/v1/tail" => Answer::content(bytes),
-        _ => Answer { bytes, ..Answer::json(200, String::new()) },
-    })
+    Err(Refusal::decode(status, &bytes).unwrap_or_else(|error| Refusal::new(status, error.to_string())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::http::not_found;
+
+    /// The bytes are those that a node of 0.1.19 sends and reads.
+    #[test]
+    fn a_request_and_its_answer_arrive_as_they_were_given() {
+        assert_eq!(passed_on("/v1/view", "{}".to_owned()), br#"{"target":"/v1/view","body":"{}"}"#);
+        let content =
+            encoded(Ok(Answer { bytes: vec![7, 0, 255], ..Answer::json(200, "head\n".to_owned()) }));
+        assert_eq!(content, b"\x00\xc8head\n\x07\x00\xff");
+        assert_eq!(answer_of(content).expect("it was answered"), b"head\n\x07\x00\xff");
+        let refusal = answer_of(encoded(Err(not_found("the view has ended")))).expect_err("it was refused");
+        assert_eq!(refusal.status, 404);
+        assert_eq!(refusal.to_string(), "the view has ended");
+        assert_eq!(answer_of(vec![1]).expect_err("it is cut off").status, 503);
+    }
 }

@@ -28,7 +28,7 @@ static HAS_LAYER: AtomicBool = AtomicBool::new(false);
 
 /// Event of the log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LogEvent {
+pub struct LogEvent {
     /// Time of the event, in milliseconds since 1970.
     pub(crate) unix_millis: u64,
     /// Level: `error`, `warn` or `info`.
@@ -39,7 +39,7 @@ pub(crate) struct LogEvent {
 
 /// Stored events, from the oldest to the latest.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LogReport {
+pub struct LogReport {
     pub events: Vec<LogEvent>,
 }
 

@@ -83,30 +83,6 @@ fn the_page_has_the_defaults_and_the_required_keys_of_a_node() {
     assert_eq!(loaded(&whole).expect("defaults can be said"), plain, "{whole:#?}");
 }
 
-/// Returns the strings of each arm in the function of a file that begins with `head`.
-fn arms(file: &'static str, head: &str) -> impl Iterator<Item = Vec<&'static str>> {
-    let (_, body) = file.split_once(head).expect("it exists");
-    let (body, _) = body.split_once("\n}").expect("it ends");
-    let arms = body.lines().filter_map(|line| line.trim().split_once(" =>"));
-    arms.map(|(arm, _)| arm.split('"').skip(1).step_by(2).collect())
-        .filter(|words: &Vec<_>| !words.is_empty())
-}
-
-/// Returns all routes, each with its method.
-fn routes() -> BTreeSet<String> {
-    let all = arms(include_str!("admin/routes.rs"), "fn route(").flat_map(|words| {
-        let (method, paths) = words.split_first().expect("there is one");
-        let is_route = ["GET", "POST"].contains(method);
-        paths.iter().filter(|_| is_route).map(|path| format!("{method} {path}")).collect::<Vec<_>>()
-    });
-    all.collect()
-}
-
-#[test]
-fn the_page_has_every_route() {
-    same("Admin endpoint", &lines("Admin endpoint", 1), &routes());
-}
-
 /// Returns the fields of all changes of duties and leases.
 fn duty_fields() -> BTreeSet<String> {
     let duties = [
@@ -168,8 +144,8 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         },
     ];
     let members = members.iter().flat_map(|body| fields(&serde_json::to_value(body).expect("plain data")));
-    let parameters = arms(include_str!("admin/elsewhere.rs"), "fn read(query")
-        .map(|words| format!("GET /v1/segments | {} | parameter", words[0]));
+    let parameters =
+        ["shard", "after", "limit", "stale"].map(|name| format!("GET /v1/segments | {name} | parameter"));
     let asked = under("POST /v1/change", fields_of::<ChangeBody>())
         .chain(under("POST /v1/buckets", fields_of::<buckets::BucketChange>()))
         .chain(under("POST /v1/buckets/restore", fields_of::<buckets::RestoreStep>()))

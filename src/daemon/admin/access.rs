@@ -7,8 +7,9 @@ use parking_lot::RwLock;
 use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 
+use super::declaration::Right;
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::{Answer, Refusal, Request, json};
+use crate::daemon::http::{Answer, ErrorBody, Refusal, conflict, json, unavailable};
 use crate::embed::token::{TokenError, TokenRight};
 use crate::s3::Offer;
 
@@ -25,20 +26,13 @@ pub struct ReloadReport {
 /// Refusal of a token that has ended. A command makes its next token for the node's time.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct EndedBody {
-    pub error: String,
+    /// Fields of every refusal.
+    #[serde(flatten)]
+    pub refusal: ErrorBody,
     /// Time of the node, in seconds since 1970.
     pub time: u64,
     /// Result of `time_proof`.
     pub proof: String,
-}
-
-/// Right that a route needs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Needed {
-    Nothing,
-    /// No token, unless `admin_read_token` is set. The answer has figures, and names no file and no key.
-    Figures,
-    Token(TokenRight),
 }
 
 /// Rules of the endpoint.
@@ -84,20 +78,21 @@ impl AdminAccess {
 
     /// Reads the configuration again.
     pub(super) fn reload(&self) -> Result<ReloadReport, Refusal> {
-        let reload = self.reload.get().ok_or_else(|| (503, "the node is starting".to_owned()))?;
-        reload().map_err(|why| (409, format!("nothing was changed: {why}")))
+        let reload = self.reload.get().ok_or_else(|| unavailable("the node is starting"))?;
+        reload().map_err(|why| conflict(format!("nothing was changed: {why}")))
     }
 
-    /// Checks that a request has a right, and returns the answer to one that lacks it.
-    pub(super) fn check(&self, request: &Request<'_>, needed: Needed) -> Result<(), Answer> {
+    /// Checks that the header `Authorization` gives a right, and returns the answer to a request that lacks it.
+    pub(super) fn check(&self, authorization: Option<&str>, right: Right) -> Result<(), Answer> {
         let rules = self.rules();
-        let needed = match needed {
-            Needed::Token(right) => right,
-            Needed::Figures if rules.reads_need_token => TokenRight::Read,
-            Needed::Figures | Needed::Nothing => return Ok(()),
+        let needed = match right {
+            Right::Full => TokenRight::Change,
+            Right::Read => TokenRight::Read,
+            Right::Figures if rules.reads_need_token => TokenRight::Read,
+            Right::Figures | Right::Open => return Ok(()),
         };
-        let refused = |code, why: &str| Err(Answer::refusal((code, why.to_owned())));
-        let Some(given) = request.authorization() else {
+        let refused = |code, why: &str| Err(Answer::refusal(Refusal::new(code, why)));
+        let Some(given) = authorization else {
             let what = if needed == TokenRight::Read { "reading" } else { "this request" };
             let how =
                 "give a command --secret-file or RINGWAY_SECRET_FILE, and others a token of `ringway token`";
@@ -118,9 +113,11 @@ impl AdminAccess {
                     );
                 }
                 Err(TokenError::Ended) => {
-                    let error = "the token has ended; make another one with `ringway token`".to_owned();
+                    let refusal =
+                        Refusal::new(401, "the token has ended; make another one with `ringway token`")
+                            .body();
                     let proof = time_proof(own, given, time);
-                    return Err(Answer::json(401, json(EndedBody { error, time, proof })));
+                    return Err(Answer::json(401, json(EndedBody { refusal, time, proof })));
                 }
                 Err(_) => {}
             }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::{Nanos, ShardId};
-use crate::daemon::http::{Empty, Refusal, declined, not_found, unavailable};
+use crate::daemon::http::{Empty, Refusal, conflict, declined, invalid, not_found, unavailable};
 use crate::daemon::watch;
 use crate::handles::engine::Engine;
 use crate::handles::restore::RestoredFiles;
@@ -71,7 +71,7 @@ impl ChangeBody {
 impl FileFacts {
     fn file(self, path: &str) -> Result<NewSegment, Refusal> {
         let digest = self.sha256.as_deref().map(str::parse).transpose();
-        let flat = digest.map_err(|_| (400, format!("{path}: sha256 must be a digest")))?;
+        let flat = digest.map_err(|_| invalid(format!("{path}: sha256 must be a digest")))?;
         Ok(NewSegment { flat, tier: self.tier, labels: self.labels, ..NewSegment::at(path) })
     }
 }
@@ -101,14 +101,14 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     // `find .` and shell completion write paths with this prefix.
     let paths: Vec<&str> = args.paths.iter().map(|path| path.trim_start_matches("./")).collect();
     if !args.facts.is_empty() && args.facts.len() != paths.len() {
-        return Err((400, "facts must have one element for each path".to_owned()));
+        return Err(invalid("facts must have one element for each path"));
     }
     let facts = args.facts.iter().cloned().chain(std::iter::repeat_with(FileFacts::default));
     let make = |(path, facts): (&&str, FileFacts)| match args.kind.as_str() {
         "register" => facts.file(path).map(Change::Register),
         "update" => facts.file(path).map(Change::Update),
         "delete" => Ok(Change::delete(*path, &args.reason)),
-        other => Err((400, format!("{other:?} is no kind of change"))),
+        other => Err(invalid(format!("{other:?} is no kind of change"))),
     };
     let mut changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
     let options = options(&args.durability, args.timeout_millis)?;
@@ -118,7 +118,7 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     } else if args.kind == "register" {
         watch::end_former_watch(engine, &shard).map_err(unavailable)?;
     }
-    let refused = |error| refusal_in(&shard, &error, &paths);
+    let refused = |error| refusal_in(&shard, error, &paths);
     let mut absent = Vec::new();
     if args.kind == "delete" {
         let names = paths.iter().map(|path| (*path).to_owned()).collect();
@@ -127,10 +127,10 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
             .extend(paths.iter().zip(there).filter(|(_, there)| !there).map(|(path, _)| (*path).to_owned()));
     }
     if args.strict && !absent.is_empty() {
-        return Err((
-            409,
-            format!("nothing was deleted, as these are not registered: {}", absent.join(", ")),
-        ));
+        return Err(conflict(format!(
+            "nothing was deleted, as these are not registered: {}",
+            absent.join(", ")
+        )));
     }
     let committed = shard.batch(changes, options).wait().map_err(refused)?;
     Ok(ChangeReport::new(&committed, absent))
@@ -147,7 +147,7 @@ pub(super) fn options(durability: &str, timeout_millis: u64) -> Result<ChangeOpt
         "committed" => Durability::Committed,
         "quorum" => Durability::LandedQuorum,
         "all" => Durability::Landed(u32::MAX),
-        other => return Err((400, format!("{other:?} is no durability"))),
+        other => return Err(invalid(format!("{other:?} is no durability"))),
     };
     Ok(ChangeOptions { durability, timeout: Nanos::from_millis(timeout_millis) })
 }
@@ -160,32 +160,34 @@ pub(super) fn shard_for(engine: &Engine, shard: u32, is_impatient: bool) -> Resu
 
 /// Puts the objects of a restore, and waits until a majority has all of its files.
 pub(super) fn restored(engine: &Engine, files: &RestoredFiles) -> Result<Empty, Refusal> {
-    let shard = engine.shard(ShardId(files.shard)).map_err(|error| (409, error.to_string()))?;
+    let shard = engine.shard(ShardId(files.shard)).map_err(conflict)?;
     let paths = Vec::from_iter(files.objects.iter().map(|object| object.path.as_str()));
-    shard.finish_restore(files).map(|()| Empty {}).map_err(|error| refusal(&error, &paths))
+    shard.finish_restore(files).map(|()| Empty {}).map_err(|error| refusal(error, &paths))
 }
 
 /// Returns the refusal of a batch with these paths. One about a path says where the node has looked.
-pub(super) fn refusal_in(shard: &Shard, error: &ChangeError, paths: &[&str]) -> Refusal {
-    let (code, why) = refusal(error, paths);
-    if !matches!(error, ChangeError::File { .. } | ChangeError::Path { .. }) {
-        return (code, why);
+pub(super) fn refusal_in(shard: &Shard, error: ChangeError, paths: &[&str]) -> Refusal {
+    let is_about_path = matches!(error, ChangeError::File { .. } | ChangeError::Path { .. });
+    let refusal = refusal(error, paths);
+    if !is_about_path {
+        return refusal;
     }
-    (code, format!("{why}; name files relative to {} on the node", shard.directory().display()))
+    let why = format!("{refusal}; name files relative to {} on the node", shard.directory().display());
+    refusal.reworded(why)
 }
 
 /// Returns the refusal of a batch with these paths.
-fn refusal(error: &ChangeError, paths: &[&str]) -> Refusal {
+fn refusal(error: ChangeError, paths: &[&str]) -> Refusal {
     let is_later =
         error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::DiskFull { .. });
-    let why = if let ChangeError::Refused { ordinal: Some(at), why } = error
+    let why = if let ChangeError::Refused { ordinal: Some(at), why } = &error
         && let Some(path) = paths.get(*at as usize)
     {
         format!("{path}: {why}; nothing was changed")
     } else {
         error.to_string()
     };
-    declined(is_later, why)
+    declined(is_later, error).reworded(why)
 }
 
 /// Gives a registration the attributes that the watcher has registered for its path, so that it counts as a repetition.

@@ -7,11 +7,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::current::become_current;
+use super::formats::Bytes;
 use super::health::at_paths;
 use super::views::Views;
+use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::{SegmentId, ShardId};
 use crate::base::problems::{Problem, ProblemKind};
-use crate::daemon::http::{Answer, Refusal, not_found, unavailable};
+use crate::daemon::http::{Refusal, invalid, not_found, unavailable};
 use crate::handles::engine::Engine;
 use crate::handles::view::{append_segments, cached_segments};
 use crate::shard::types::error::LocateError;
@@ -68,10 +70,10 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
     let is_it =
         |problem: &Problem| problem.shard == Some(args.shard) && problem.path.as_ref() == Some(&args.path);
     if let Some(lost) = engine.problems().iter().find(|one| one.kind == ProblemKind::FileLost && is_it(one)) {
-        return Err(unavailable(lost));
+        return Err(unavailable(Error::new(ErrorKind::Damaged, lost)));
     }
     // A segment that is damaged or on its way is fetched first.
-    let named = |error| at_paths(refused(&error), args.shard, std::slice::from_ref(&args.path));
+    let named = |error| at_paths(refused(error), args.shard, std::slice::from_ref(&args.path));
     let segment = shard.open_within(args.path.as_str(), BRING_TIME).wait().map_err(named)?;
     let chunks = shard.admin().chunks(segment.id).wait().map_err(named)?;
     Ok(ChunksReport {
@@ -83,28 +85,28 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
     })
 }
 
-pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Result<Answer, Refusal> {
+pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Result<Bytes, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
-    let bad = |why: &str| (400, why.to_owned());
-    let id: SegmentId = args.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
+
+    let id: SegmentId = args.segment.parse().map_err(|_| invalid("segment must be the id of a segment"))?;
     let further: Result<Vec<SegmentId>, _> = args.further.iter().map(|id| id.parse()).collect();
-    let further = further.map_err(|_| bad("further must have ids of segments"))?;
+    let further = further.map_err(|_| invalid("further must have ids of segments"))?;
     let view = args.view.as_deref().map(|name| views.get(name)).transpose()?;
     let opened = match &view {
         Some(view) => block_on(view.open(id)),
-        None if !further.is_empty() => return Err(bad("further needs a view")),
+        None if !further.is_empty() => return Err(invalid("further needs a view")),
         None => block_on(shard.open_file(id)),
     };
-    let segment = opened.map_err(|error| refused(&error))?;
+    let segment = opened.map_err(refused)?;
     let offset = u64::from(args.chunk) * SegmentChunks::CHUNK_BYTES as u64;
     let left = segment.bytes.checked_sub(offset).filter(|left| *left > 0);
-    let left = left.ok_or_else(|| bad("the segment has fewer chunks"))?;
+    let left = left.ok_or_else(|| invalid("the segment has fewer chunks"))?;
     let bytes = usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES);
     match CachedPart::new(segment.file, offset, bytes) {
         Ok(first) => {
             let mut parts = vec![first];
             parts.extend(view.map_or_else(Vec::new, |view| cached_segments(&view, further, bytes)));
-            Ok(Answer { parts, ..Answer::content(Vec::new()) })
+            Ok(Bytes { bytes: Vec::new(), parts })
         }
         Err(file) => {
             let mut content = vec![0; bytes];
@@ -112,11 +114,11 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
             if let Some(view) = &view {
                 append_segments(view, further, &mut content);
             }
-            Ok(Answer::content(content))
+            Ok(content.into())
         }
     }
 }
 
-fn refused(error: &LocateError) -> Refusal {
-    (if matches!(error, LocateError::NotFound) { 404 } else { 503 }, error.to_string())
+fn refused(error: LocateError) -> Refusal {
+    if matches!(error, LocateError::NotFound) { not_found(error) } else { unavailable(error) }
 }

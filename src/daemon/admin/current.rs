@@ -16,11 +16,11 @@ pub(super) fn become_current(shard: &Shard, takes_stale: bool) -> Result<(), Ref
     shard.within(LEADER_TIME).become_current().wait().map(drop).map_err(|error| {
         let id = shard.id();
         if matches!(error, LocateError::NoLeader) {
-            return unavailable(format!(
+            return unavailable(error).reworded(format!(
                 "no leader of shard {id} confirms that this node is up to date; start the nodes that are down, ask \
                  another node, or take this node's state with `--allow-stale`"
             ));
         }
-        unavailable(format!("shard {id}: {error}"))
+        unavailable(error).context(format!("shard {id}"))
     })
 }

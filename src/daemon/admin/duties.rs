@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::access::AdminAccess;
 use super::change::{ChangeReport, options, quorum, refusal_in, shard_for};
 use crate::base::ids::{Nanos, NodeId, ShardId};
-use crate::daemon::http::{Refusal, declined, parse, unavailable};
+use crate::daemon::http::{Refusal, declined, invalid, unavailable};
 use crate::daemon::watch;
 use crate::handles::engine::Engine;
 use crate::handles::files::FileChanges;
@@ -96,11 +96,14 @@ pub struct InviteReport {
     pub invitation: String,
 }
 
-pub(super) fn invite(engine: &Engine, access: &AdminAccess, body: &str) -> Result<InviteReport, Refusal> {
-    let InviteBody { request } = parse(body)?;
+pub(super) fn invite(
+    engine: &Engine,
+    access: &AdminAccess,
+    body: &InviteBody,
+) -> Result<InviteReport, Refusal> {
     let offer = |is_current| Some(access.rules().s3?.line(is_current));
-    let invitation =
-        block_on(invite_with(engine.admin(), &request, offer)).map_err(|error| (401, error.to_string()))?;
+    let invitation = block_on(invite_with(engine.admin(), &body.request, offer))
+        .map_err(|error| Refusal::new(401, error))?;
     Ok(InviteReport { invitation })
 }
 
@@ -116,7 +119,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             engine.admin().fix_bucket_shards(Some(shards), timeout).wait().map(drop).map_err(duty_refusal)
         }
         DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
-            let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
+            let duty = duty.map(|text| Duty::parse(&text).ok_or(invalid(format!("{text:?} is no duty"))));
             // A drained node gives its leases up, without which it may register nothing.
             if (node, drained) == (engine.config().node.0, Some(true))
                 && let Err(why) = watch::register_closed_files(engine, watch::LEAVING_TIME)
@@ -143,7 +146,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             hand_over_millis,
             timeout_millis,
         } => {
-            let mode = LeaseMode::parse(&mode).ok_or((400, format!("{mode:?} is no mode")))?;
+            let mode = LeaseMode::parse(&mode).ok_or(invalid(format!("{mode:?} is no mode")))?;
             let kind = kind(&lease)?;
             let shard = shard.map(ShardId);
             let report = cluster(engine)?;
@@ -151,7 +154,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
                 Some(shard) => report.lease_of(kind, shard),
                 None => report.leases.iter().find(|known| known.lease == lease),
             };
-            let known = known.ok_or((400, format!("{lease:?} is no lease")))?;
+            let known = known.ok_or(invalid(format!("{lease:?} is no lease")))?;
             let rule = LeaseRule {
                 mode,
                 silence_millis: silence_millis.unwrap_or(known.silence_millis),
@@ -180,11 +183,12 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
 
 pub(super) fn duty_refusal(error: DutyError) -> Refusal {
     let is_later = error.is_retryable() || error == DutyError::Stopped;
-    declined(is_later, error.for_command())
+    let why = error.for_command();
+declined(is_later, error).reworded(why)
 }
 
 fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
-    LeaseKind::parse(lease).ok_or((400, format!("{lease:?} is no lease")))
+    LeaseKind::parse(lease).ok_or(invalid(format!("{lease:?} is no lease")))
 }
 
 pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport, Refusal> {
@@ -192,6 +196,6 @@ pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport
     let outputs = args.outputs.into_iter().map(NewSegment::at).collect();
     let options = options(&args.durability, args.timeout_millis)?;
     let done = shard.batch(FileChanges::compaction(&args.job, outputs, args.sources), options).wait();
-    let done = done.map_err(|error| refusal_in(&shard, &error, &[]))?;
+    let done = done.map_err(|error| refusal_in(&shard, error, &[]))?;
     Ok(ChangeReport::new(&done, Vec::new()))
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::{Nanos, NodeId, ShardId};
-use crate::daemon::http::{Refusal, json, not_found, parse, unavailable};
+use crate::daemon::http::{Refusal, not_found, unavailable};
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::shard::types::error::LocateError;
@@ -108,11 +108,10 @@ pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
 
 /// Adds to a refusal the paths that the request was about.
 pub(super) fn at_paths(refusal: Refusal, shard: u32, paths: &[String]) -> Refusal {
-    let (code, why) = refusal;
     match paths {
-        [] => (code, why),
-        [path] => (code, format!("{path:?} of shard {shard}: {why}")),
-        _ => (code, format!("one of {paths:?} of shard {shard}: {why}")),
+        [] => refusal,
+        [path] => refusal.context(format!("{path:?} of shard {shard}")),
+        _ => refusal.context(format!("one of {paths:?} of shard {shard}")),
     }
 }
 
@@ -126,7 +125,7 @@ fn refused(error: LocateError) -> Refusal {
         | LocateError::Busy
         | _ => 503,
     };
-    (code, error.to_string())
+    Refusal::new(code, error)
 }
 
 /// Request to bring a shard up to date.
@@ -151,8 +150,7 @@ pub struct SyncReport {
     pub bytes_fetched: Option<u64>,
 }
 
-pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let args: SyncBody = parse(body)?;
+pub(super) fn sync(engine: &Engine, args: &SyncBody) -> Result<SyncReport, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let timeout = Nanos::from_millis(args.timeout_millis);
     let report = match args.to {
@@ -170,5 +168,5 @@ pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
             SyncReport { due: due.0, snapshot, landed: Some(landed), bytes_fetched: Some(bytes_fetched) }
         }
     };
-    Ok(json(report))
+    Ok(report)
 }

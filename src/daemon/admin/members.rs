@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::{GroupId, Nanos, NodeId};
-use crate::daemon::http::{Empty, Refusal, declined, json, parse};
+use crate::daemon::http::{Empty, Refusal, declined};
 use crate::daemon::watch;
 use crate::handles::engine::Engine;
 use crate::shard::types::copies::{CopyReport, RemovalOptions};
@@ -22,18 +22,17 @@ pub struct CopiesBody {
     pub closed_files: bool,
 }
 
-/// Answer to the removal of a node, and to `CopiesBody`.
+/// Answer to `MemberBody` and to `CopiesBody`.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct RemovalReport {
-    /// Files that depend on the node. `None` in answer to `closed_files`.
+    /// Files that depend on the node. `None` in answer to `closed_files`, and to a change that removes no node.
     pub copies: Option<CopyReport>,
 }
 
-pub(super) fn wait_for_copies(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let args: CopiesBody = parse(body)?;
+pub(super) fn wait_for_copies(engine: &Engine, args: &CopiesBody) -> Result<RemovalReport, Refusal> {
     if args.closed_files {
-        watch::register_closed_files(engine, watch::LEAVING_TIME).map_err(|why| (424, why))?;
-        return Ok(json(RemovalReport { copies: None }));
+        watch::register_closed_files(engine, watch::LEAVING_TIME).map_err(|why| Refusal::new(424, why))?;
+        return Ok(RemovalReport { copies: None });
     }
     answer(engine.admin().wait_for_copies(Nanos::from_millis(args.timeout_millis)).wait())
 }
@@ -43,32 +42,32 @@ pub(super) fn remove(
     node: NodeId,
     options: RemovalOptions,
     timeout: Nanos,
-) -> Result<String, Refusal> {
+) -> Result<RemovalReport, Refusal> {
     if node == engine.config().node {
         let registered = watch::register_closed_files(engine, watch::LEAVING_TIME);
-        registered.or_else(|why| if options.accept_loss { Ok(()) } else { Err((424, why)) })?;
+        registered.or_else(|why| if options.accept_loss { Ok(()) } else { Err(Refusal::new(424, why)) })?;
     }
     answer(engine.admin().remove_member_with(node, options, timeout).wait())
 }
 
-fn answer(done: Result<CopyReport, MemberError>) -> Result<String, Refusal> {
-    done.map(|report| json(RemovalReport { copies: Some(report) })).map_err(|error| refusal(&error))
+fn answer(done: Result<CopyReport, MemberError>) -> Result<RemovalReport, Refusal> {
+    done.map(|report| RemovalReport { copies: Some(report) }).map_err(refusal)
 }
 
 /// Returns the answer to a change of the members that has failed.
-pub(super) fn refusal(error: &MemberError) -> Refusal {
+fn refusal(error: MemberError) -> Refusal {
     let code =
         if matches!(error, MemberError::HoldsShards { .. } | MemberError::CopiesNeeded { answers: true, .. })
         {
             423
         } else if matches!(error, MemberError::CopiesNeeded { .. }) {
             424
-        } else if error.is_retryable() || *error == MemberError::Stopped {
+        } else if error.is_retryable() || error == MemberError::Stopped {
             503
         } else {
             409
         };
-    (code, error.to_string())
+    Refusal::new(code, error)
 }
 
 /// Request to raise the level of the cluster.
@@ -124,12 +123,12 @@ pub struct TransferBody {
     pub to: u64,
 }
 
-pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refusal> {
+pub(super) fn change_members(engine: &Engine, body: MemberBody) -> Result<RemovalReport, Refusal> {
     let role = |role| match role {
         MemberRole::Voter => crate::shard::types::members::MemberRole::Voter,
         MemberRole::NonVoter => crate::shard::types::members::MemberRole::NonVoter,
     };
-    let done = match parse(body)? {
+    let done = match body {
         MemberBody::Add { node, address, role: given, timeout_millis } => {
             engine.admin().add_member(NodeId(node), address, role(given), Nanos::from_millis(timeout_millis))
         }
@@ -143,22 +142,20 @@ pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refu
             return remove(engine, NodeId(node), options, Nanos::from_millis(timeout_millis));
         }
     };
-    done.wait().map(|()| json(Empty {})).map_err(|error| refusal(&error))
+    done.wait().map(|()| RemovalReport { copies: None }).map_err(refusal)
 }
 
-pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let args: LevelBody = parse(body)?;
+pub(super) fn raise_level(engine: &Engine, args: &LevelBody) -> Result<LevelReport, Refusal> {
     let raised = engine.admin().raise_level(Nanos::from_millis(args.timeout_millis)).wait();
-    raised.map(|level| json(LevelReport { level })).map_err(|error| {
+    raised.map(|level| LevelReport { level }).map_err(|error| {
         let is_later = error.is_retryable() || error == LevelError::Stopped;
         declined(is_later, error)
     })
 }
 
-pub(super) fn transfer_leader(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let args: TransferBody = parse(body)?;
+pub(super) fn transfer_leader(engine: &Engine, args: &TransferBody) -> Result<Empty, Refusal> {
     let done = engine.admin().transfer_leader(GroupId(args.group), NodeId(args.to)).wait();
-    done.map(|()| json(Empty {})).map_err(|error| {
+    done.map(|()| Empty {}).map_err(|error| {
         let is_later = matches!(
             error,
             TransferLeaderError::NotLeader { leader: None }

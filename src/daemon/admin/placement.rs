@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::duties::duty_refusal;
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::base::problems::{Problem, ProblemKind};
-use crate::daemon::http::{Refusal, parse, unavailable};
+use crate::daemon::http::{Refusal, conflict, declined, unavailable};
 use crate::handles::engine::Engine;
 use crate::shard::types::placement::{PlacementChange, PlacementReport};
 use crate::shard::types::presence::ShardError;
@@ -46,22 +46,20 @@ pub(super) fn elsewhere(engine: &Engine, shard: ShardId) -> Option<(Vec<u64>, Re
             Some(problem) => format!("{holders}. {problem}"),
             None => holders.to_string(),
         };
-        let code = if holders.is_opening() { 503 } else { 409 };
-        return Some((holders.nodes().map(|node| node.0).collect(), (code, why)));
+        return Some((holders.nodes().map(|node| node.0).collect(), declined(holders.is_opening(), why)));
     }
     let nodes: Vec<u64> = show(engine).ok()?.nodes_of(shard).map(|node| node.0).collect();
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let is_here = nodes.is_empty() || nodes.contains(&engine.config().node.0);
     (!is_here)
-        .then(|| (nodes, (409, format!("the shard is elsewhere, on these nodes: {}", names.join(", ")))))
+        .then(|| (nodes, conflict(format!("the shard is elsewhere, on these nodes: {}", names.join(", ")))))
 }
 
 pub(super) fn show(engine: &Engine) -> Result<PlacementReport, Refusal> {
     engine.admin().placement().wait().map_err(unavailable)
 }
 
-pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
-    let args: PlacementBody = parse(body)?;
+pub(super) fn change(engine: &Engine, args: &PlacementBody) -> Result<PlacementReport, Refusal> {
     let mut change = PlacementChange::default();
     (change.copies, change.moves, change.held) = (args.copies, args.moves, args.held);
     change.replace_after_seconds = args.replace_after_seconds;
@@ -73,8 +71,7 @@ pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Ref
     show(engine)
 }
 
-pub(super) fn pin(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
-    let args: PinBody = parse(body)?;
+pub(super) fn pin(engine: &Engine, args: &PinBody) -> Result<PlacementReport, Refusal> {
     let shard = ShardId(args.shard);
     let node = NodeId(args.node);
     let timeout = Nanos::from_millis(args.timeout_millis);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::base::ids::{Nanos, ShardId};
-use crate::daemon::http::{Refusal, parse};
+use crate::daemon::http::Refusal;
 use crate::handles::engine::Engine;
 use crate::shard::types::duties::DutyError;
 use crate::shard::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
@@ -19,8 +19,7 @@ pub struct RecoveryBody {
     pub timeout_millis: u64,
 }
 
-pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refusal> {
-    let args: RecoveryBody = parse(body)?;
+pub(super) fn recover(engine: &Engine, args: &RecoveryBody) -> Result<ShardRecovery, Refusal> {
     let mut options = ShardRecoveryOptions::default();
     (options.confirmed, options.accept_loss) = (args.confirmed, args.accept_loss);
     let done =
@@ -39,6 +38,7 @@ pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refu
             | ShardRecoveryError::NeverVotes(_)
             | ShardRecoveryError::Cluster(_) => 409,
         };
-        (code, error.for_command())
+        let why = error.for_command();
+Refusal::new(code, error).reworded(why)
     })
 }

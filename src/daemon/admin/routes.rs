@@ -1,224 +1,231 @@
-//! Routes of the admin endpoint, each with its methods and the right that it needs.
+//! Table of the admin endpoint's routes. No other place lists them.
+//!
+//! A row has the route's name, method and path, the types of its body and of its answer, its [`Right`], its
+//! [`Effect`], and its `Handler`. The comment above a row is the route's description in the manual.
 
-use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
-
-use super::access::{AdminAccess, Needed};
-use super::health::{self, sync};
-use super::members::{self, change_members, raise_level, transfer_leader};
-use super::status::{self, metrics_of, ready};
-use super::views::Views;
-use super::{change, duties, elsewhere, placement, recovery, tails, trash};
+#[cfg(test)]
+pub(crate) use super::declaration::Visitor;
+pub use super::declaration::{Effect, Method, Right, Route};
+use super::declaration::{Entry, Handled, Handler, declare};
+use super::elsewhere::Wanted;
+pub use super::formats::{AnswerFormat, BodyFormat, Bytes, Html, MetricsText, NoBody, TailPiece};
+use super::{
+    access, change, content, duties, elsewhere, health, members, placement, recovery, segments, status,
+    tails, trash, views,
+};
+use crate::daemon::cuts::messages::{RunBody, RunReport};
 use crate::daemon::cuts::{requests as cuts, runners};
-use crate::daemon::http::{Answer, Empty, Refusal, Request, Server, json, parse};
-use crate::daemon::overview::{Figures, Gatherer};
-use crate::daemon::page::{PAGE, PAGE_TYPE};
+use crate::daemon::http::Empty;
+use crate::daemon::page::PAGE;
 use crate::daemon::recent::LogReport;
-use crate::daemon::{buckets, keys, metrics, watch};
-use crate::embed::token::TokenRight;
-use crate::handles::engine::Engine;
+use crate::daemon::{buckets, keys, overview, watch};
+use crate::handles::restore::RestoredFiles;
+use crate::shard::types::duties::ClusterReport;
+use crate::shard::types::health::ScrubReport;
+use crate::shard::types::placement::PlacementReport;
+use crate::shard::types::recovery::ShardRecovery;
+use crate::shard::types::trash::{TrashListing, TrashRestored};
+use crate::store::segment::TrashStatus;
 
-const READ: Needed = Needed::Token(TokenRight::Read);
-/// Text of a failure for a client without a token.
-const NOT_READY: &str = "the node is not ready; a request with a token gets the reason";
+declare! {
+    /// Returns the [status page](status.md#the-status-page).
+    Page: Get "/", NoBody => Html, Open, Question,
+        Here(|_, _| Ok(Html(PAGE.to_owned())));
 
-/// Running endpoint. Dropping it stops the server.
-pub struct Admin(Server);
+    /// Answers 200 while the process answers.
+    Liveness: Get "/livez", NoBody => Empty, Open, Question,
+        Here(|_, _| Ok(Empty {}));
 
-impl Admin {
-    /// Starts the server, which answers until it is dropped.
-    pub fn start(
-        address: SocketAddr,
-        names: Vec<String>,
-        engine: Engine,
-        access: Arc<AdminAccess>,
-    ) -> io::Result<Self> {
-        let rules = Arc::clone(&access);
-        let views = Views::default();
-        engine.problem_reporter().advise_commands();
-        Figures::tell_endpoint(&engine, address);
-        let gatherer = Gatherer::start(&engine)?;
-        let serve = move |request: Result<&mut Request<'_>, Refusal>| {
-            answer(&engine, &access, &views, &gatherer, request)
-        };
-        Server::start(address, names, move || rules.rules().tls, serve).map(Self)
-    }
+    /// Answers 200 if the node is ready, and otherwise 503. A token gets the reasons.
+    Readiness: Get "/readyz", NoBody => Empty, Open, Question,
+        Here(|call, _| status::ready(call.engine));
 
-    /// Returns the address that the server listens on.
-    pub fn address(&self) -> SocketAddr {
-        self.0.address()
-    }
-}
+    /// Answers 200 if [clients should come here](s3.md#readiness-and-stops), and otherwise 503. A token gets the
+    /// reason.
+    ClientReadiness: Get "/-/ready", NoBody => Empty, Open, Question,
+        Here(|call, _| status::ready_for_clients(call.engine));
 
-fn answer(
-    engine: &Engine,
-    access: &AdminAccess,
-    views: &Views,
-    gatherer: &Gatherer,
-    request: Result<&mut Request<'_>, Refusal>,
-) -> Answer {
-    let request = match request {
-        Ok(request) => request,
-        Err(refusal) => return Answer::refusal(refusal),
-    };
-    let path = request.target().split('?').next().unwrap_or_default();
-    let Some(allow) = methods(path) else { return Answer::refusal(absent(path)) };
-    if !allow.split(", ").any(|method| method == request.method()) {
-        return Answer { allow: Some(allow), ..Answer::refusal((405, format!("this path has {allow}"))) };
-    }
-    if let Err(refusal) = access.check(request, needed(request.method(), path)) {
-        return refusal;
-    }
-    // A reason may name files. The token is checked now, because it may end while the node works.
-    let hides_reasons = request.method() == "GET" && access.check(request, READ).is_err();
-    route(engine, access, views, gatherer, request).unwrap_or_else(|(code, why)| {
-        Answer::refusal((code, if hides_reasons { NOT_READY.to_owned() } else { why }))
-    })
-}
+    /// Returns the [metrics](metrics.md) in the text format of Prometheus.
+    Metrics: Get "/metrics", NoBody => MetricsText, Figures, Question,
+        Here(|call, _| status::metrics_of(call.engine).map(MetricsText));
 
-/// Returns the right that a request needs. A route that is not listed needs the full token.
-fn needed(method: &str, path: &str) -> Needed {
-    match (method, path) {
-        // An invitation has a proof of its own, because the new node does not have the secret yet.
-        ("GET", "/" | "/livez" | "/readyz" | "/-/ready") | ("POST", "/v1/invite") => Needed::Nothing,
-        ("GET", "/metrics" | "/v1/verdict") => Needed::Figures,
-        ("GET", "/v1/buckets" | "/v1/cluster" | "/v1/keys" | "/v1/log" | "/v1/members" | "/v1/overview")
-        | ("GET", "/v1/placement" | "/v1/segments" | "/v1/status")
-        | ("POST", "/v1/trash/list") => READ,
-        _ => Needed::Token(TokenRight::Change),
-    }
-}
+    /// Returns the [verdict](status.md#the-verdict) without its reasons. The status is 200 for every verdict.
+    Verdict: Get "/v1/verdict", NoBody => overview::VerdictWord, Figures, Question,
+        Here(|call, _| call.gatherer.word(call.engine, elsewhere::figures));
 
-fn absent(path: &str) -> Refusal {
-    (404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))
-}
+    /// Returns the [status](#status) of the node.
+    Status: Get "/v1/status", NoBody => status::StatusReport, Read, Question,
+        Here(|call, _| status::report(call.engine));
 
-/// Returns the methods of a path, or `None` if the path does not exist.
-fn methods(path: &str) -> Option<&'static str> {
-    match path {
-        "/" | "/metrics" | "/livez" | "/readyz" | "/-/ready" | "/v1/cluster" | "/v1/log" | "/v1/status"
-        | "/v1/overview" | "/v1/segments" | "/v1/verdict" => Some("GET, HEAD"),
-        "/v1/buckets" | "/v1/keys" | "/v1/members" | "/v1/placement" => Some("GET, HEAD, POST"),
-        "/v1/buckets/restore"
-        | "/v1/change"
-        | "/v1/chunks"
-        | "/v1/compact"
-        | "/v1/cuts/wait"
-        | "/v1/run"
-        | "/v1/deletions"
-        | "/v1/copies"
-        | "/v1/pin"
-        | "/v1/duties"
-        | "/v1/invite"
-        | "/v1/content"
-        | "/v1/sync"
-        | "/v1/scrub"
-        | "/v1/tail"
-        | "/v1/tail-restore"
-        | "/v1/tail-loss"
-        | "/v1/tail-remove"
-        | "/v1/recover"
-        | "/v1/restore"
-        | "/v1/restored"
-        | "/v1/trash/content"
-        | "/v1/trash/empty"
-        | "/v1/trash/list"
-        | "/v1/trash/restore"
-        | "/v1/view"
-        | "/v1/level"
-        | "/v1/reload"
-        | "/v1/transfer-leader" => Some("POST"),
-        _ => None,
-    }
-}
+    /// Returns the access keys of the cluster and of this node's file, without their secrets.
+    Keys: Get "/v1/keys", NoBody => keys::KeyList, Read, Question,
+        Here(|call, _| keys::list(call.engine));
 
-fn route(
-    engine: &Engine,
-    access: &AdminAccess,
-    views: &Views,
-    gatherer: &Gatherer,
-    request: &mut Request<'_>,
-) -> Result<Answer, Refusal> {
-    let url = request.target().to_owned();
-    let path = url.split_once('?').map_or(url.as_str(), |(path, _)| path);
-    let text = match (request.method(), path) {
-        ("GET", "/metrics") => return Ok(typed(metrics::CONTENT_TYPE, metrics_of(engine)?)),
-        ("GET", "/") => return Ok(typed(PAGE_TYPE, PAGE.to_owned())),
-        ("GET", "/livez") => Ok(json(Empty {})),
-        ("GET", "/readyz") => ready(engine),
-        ("GET", "/-/ready") => status::ready_for_clients(engine),
-        ("GET", "/v1/buckets") => buckets::list(engine).map(json),
-        ("GET", "/v1/cluster") => duties::cluster(engine).map(json),
-        ("GET", "/v1/keys") => keys::list(engine).map(json),
-        ("GET", "/v1/log") => Ok(json(LogReport::now())),
-        ("GET", "/v1/overview") => gatherer.document(engine, elsewhere::figures),
-        ("GET", "/v1/verdict") => gatherer.word(engine, elsewhere::figures).map(json),
-        ("GET", "/v1/status") => status::report(engine),
-        ("GET", "/v1/members") => status::members(engine),
-        ("GET", "/v1/placement") => placement::show(engine).map(json),
-        ("GET", "/v1/segments") => return elsewhere::read(engine, views, &url, String::new()),
-        ("POST", "/v1/buckets") => buckets::change(engine, parse(&request.body()?)?).map(json),
-        ("POST", "/v1/buckets/restore") => buckets::step(engine, parse(&request.body()?)?).map(json),
-        ("POST", "/v1/keys") => change_key(engine, request),
-        ("POST", "/v1/change") => change::change(engine, &parse(&request.body()?)?).map(json),
-        ("POST", "/v1/chunks" | "/v1/content" | "/v1/view" | "/v1/tail") => {
-            let body = request.body()?;
-            return elsewhere::read(engine, views, path, body);
-        }
-        ("POST", "/v1/tail-restore") => {
-            return elsewhere::restore_tail(engine, views, request.body()?);
-        }
-        ("POST", "/v1/restored") => change::restored(engine, &parse(&request.body()?)?).map(json),
-        ("POST", "/v1/compact") => duties::compact(engine, parse(&request.body()?)?).map(json),
-        ("POST", "/v1/deletions") => deletions(engine, &parse(&request.body()?)?),
-        ("POST", "/v1/cuts/wait") => cuts::wait(engine, &parse(&request.body()?)?).map(json),
-        ("POST", "/v1/run") => runners::connect(engine, &parse(&request.body()?)?).map(json),
-        ("POST", "/v1/duties") => duties::change(engine, parse(&request.body()?)?).map(|()| json(Empty {})),
-        ("POST", "/v1/invite") => duties::invite(engine, access, &request.body()?).map(json),
-        ("POST", "/v1/sync" | "/v1/scrub" | "/v1/restore") => mend(engine, path, &request.body()?),
-        ("POST", "/v1/tail-loss" | "/v1/tail-remove") => give_tail_up(engine, path, &request.body()?),
-        ("POST", "/v1/trash/list" | "/v1/trash/content" | "/v1/trash/restore" | "/v1/trash/empty") => {
-            return trash::route(engine, path, request.body()?);
-        }
-        ("POST", "/v1/reload") => request.body().and_then(|_| access.reload()).map(json),
-        ("POST", "/v1/recover") => recovery::recover(engine, &request.body()?).map(json),
-        ("POST", "/v1/level") => raise_level(engine, &request.body()?),
-        ("POST", "/v1/copies") => members::wait_for_copies(engine, &request.body()?),
-        ("POST", "/v1/members") => change_members(engine, &request.body()?),
-        ("POST", "/v1/pin") => placement::pin(engine, &request.body()?).map(json),
-        ("POST", "/v1/placement") => placement::change(engine, &request.body()?).map(json),
-        ("POST", "/v1/transfer-leader") => transfer_leader(engine, &request.body()?),
-        _ => Err(absent(path)),
-    };
-    text.map(|text| Answer::json(200, text))
-}
+    /// Returns the buckets in the order of their names, gathered from all members.
+    Buckets: Get "/v1/buckets", NoBody => buckets::BucketList, Read, Question,
+        Here(|call, _| buckets::list(call.engine));
 
-/// Mends this node's copy of a shard. A refusal names the nodes that have one.
-fn mend(engine: &Engine, path: &str, body: &str) -> Result<String, Refusal> {
-    let done = match path {
-        "/v1/sync" => sync(engine, body),
-        "/v1/scrub" => parse(body).and_then(|args| health::scrub(engine, args)).map(json),
-        _ => parse(body).and_then(|args| health::restore(engine, args)).map(json),
-    };
-    done.map_err(|refused| elsewhere::named(engine, body, refused))
-}
+    /// Returns the whole [cluster](#cluster), gathered from all members.
+    Cluster: Get "/v1/cluster", NoBody => ClusterReport, Read, Question,
+        Here(|call, _| duties::cluster(call.engine));
 
-fn change_key(engine: &Engine, request: &mut Request<'_>) -> Result<String, Refusal> {
-    let body = parse(&request.body()?)?;
-    keys::change(engine, body, request.is_private()).map(json)
-}
+    /// Returns the latest events of the log, 50 at most, of level `info` and above.
+    Log: Get "/v1/log", NoBody => LogReport, Read, Question,
+        Here(|_, _| Ok(LogReport::now()));
 
-fn typed(content_type: &'static str, text: String) -> Answer {
-    Answer { content_type, ..Answer::json(200, text) }
-}
+    /// Returns `members`, `heard` and `level` of the status.
+    Members: Get "/v1/members", NoBody => status::MembersReport, Read, Question,
+        Here(|call, _| status::members(call.engine));
 
-fn deletions(engine: &Engine, args: &watch::DeletionsBody) -> Result<String, Refusal> {
-    cuts::deletions(engine, args).unwrap_or_else(|| watch::answer(engine, args)).map(json)
-}
+    /// Returns the [overview](#overview) with the verdict. The status is 200 for every verdict.
+    Overview: Get "/v1/overview", NoBody => overview::Overview, Read, Question,
+        Here(|call, _| call.gatherer.overview(call.engine, elsewhere::figures));
 
-fn give_tail_up(engine: &Engine, route: &str, body: &str) -> Result<String, Refusal> {
-    let give_up = if route == "/v1/tail-remove" { tails::remove } else { tails::accept_loss };
-    let done = give_up(engine, &parse(body)?).map(|()| json(Empty {}));
-    done.map_err(|refused| elsewhere::named(engine, body, refused))
+    /// Returns the [placement](#placement) of the shards.
+    Placement: Get "/v1/placement", NoBody => PlacementReport, Read, Question,
+        Here(|call, _| placement::show(call.engine));
+
+    /// Returns a page of a shard's manifest, in the order of paths.
+    Segments: Get "/v1/segments", segments::SegmentsQuery => health::SegmentRows, Read, Question,
+        AnyHolder(|query| Wanted::shard(query.shard), |local, query| segments::page(local.engine, query));
+
+    /// Registers, updates or deletes paths in one batch.
+    Change: Post "/v1/change", change::ChangeBody => change::ChangeReport, Full, Repeatable,
+        Here(|call, body| change::change(call.engine, &body));
+
+    /// Registers new files and deletes the segments that they replace, in one batch.
+    Compact: Post "/v1/compact", duties::CompactBody => change::ChangeReport, Full, Once,
+        Here(|call, body| duties::compact(call.engine, body));
+
+    /// Lists, confirms or discards the deletions that a watched directory of this node holds back, or its kept cuts.
+    Deletions: Post "/v1/deletions", watch::DeletionsBody => watch::DeletionsReport, Full, Once,
+        Here(|call, body| cuts::deletions(call.engine, &body).unwrap_or_else(|| watch::answer(call.engine, &body)));
+
+    /// Answers when a majority has everything that the engine's directory has now.
+    WaitForCut: Post "/v1/cuts/wait", cuts::WaitBody => cuts::WaitReport, Full, Question,
+        Here(|call, body| cuts::wait(call.engine, &body));
+
+    /// Connects the node to a process of `ringway run` on its host. It is for that command only.
+    Run: Post "/v1/run", RunBody => RunReport, Full, Once,
+        Here(|call, body| runners::connect(call.engine, &body));
+
+    /// Changes the plan for a member or a lease, or fixes the shards for buckets.
+    ChangeDuties: Post "/v1/duties", duties::DutyBody => Empty, Full, Repeatable,
+        Here(|call, body| duties::change(call.engine, body).map(|()| Empty {}));
+
+    /// Gives a new node with a join token the cluster's secret and members, and the access keys of S3, encrypted.
+    /// During a change of the secret it takes tokens of both; one of the previous secret yields only that secret.
+    /// The body has a proof of its own, so it needs no `Authorization`.
+    Invite: Post "/v1/invite", duties::InviteBody => duties::InviteReport, Open, Question,
+        Here(|call, body| duties::invite(call.engine, call.access, &body));
+
+    /// Waits until every file of the node has a good copy elsewhere, and names those that have none.
+    Copies: Post "/v1/copies", members::CopiesBody => members::RemovalReport, Full, Question,
+        Here(|call, body| members::wait_for_copies(call.engine, &body));
+
+    /// Raises the [level](../internals/formats.md#levels) of the cluster.
+    RaiseLevel: Post "/v1/level", members::LevelBody => members::LevelReport, Full, Repeatable,
+        Here(|call, body| members::raise_level(call.engine, &body));
+
+    /// Sets or removes an operator's pin of a shard, and returns the [placement](#placement).
+    Pin: Post "/v1/pin", placement::PinBody => PlacementReport, Full, Repeatable,
+        Here(|call, body| placement::pin(call.engine, &body));
+
+    /// Changes the rules of placement, and returns the [placement](#placement).
+    ChangePlacement: Post "/v1/placement", placement::PlacementBody => PlacementReport, Full, Repeatable,
+        Here(|call, body| placement::change(call.engine, &body));
+
+    /// [Recovers one shard](damage-and-recovery.md#recovery-of-one-shard), or reports what that would do. Answers 409
+    /// if the shard needs no recovery.
+    Recover: Post "/v1/recover", recovery::RecoveryBody => ShardRecovery, Full, Once,
+        Here(|call, body| recovery::recover(call.engine, &body));
+
+    /// Reads the configuration again.
+    Reload: Post "/v1/reload", NoBody => access::ReloadReport, Full, Repeatable,
+        Here(|call, _| call.access.reload());
+
+    /// Adds or removes a member, or changes its role.
+    ChangeMembers: Post "/v1/members", members::MemberBody => members::RemovalReport, Full, Repeatable,
+        Here(|call, body| members::change_members(call.engine, body));
+
+    /// Returns the digests of a segment's chunks.
+    Chunks: Post "/v1/chunks", content::ChunksBody => content::ChunksReport, Full, Question,
+        AnyHolder(|body| Wanted::shard(body.shard), |local, body| content::chunks(local.engine, &body));
+
+    /// Returns a page of the present version of a shard, whose files stay until the view was not used for a minute.
+    /// Answers 409 without a leader.
+    View: Post "/v1/view", views::ViewBody => views::ViewPage, Full, Question,
+        AnyHolder(views::ViewBody::wanted, |local, body| local.views.page(local.engine, body));
+
+    /// Returns the content of one chunk, at most 1 MiB, as bytes. Further segments may follow it.
+    Content: Post "/v1/content", content::ContentBody => Bytes, Full, Question,
+        AnyHolder(|body| Wanted::shard(body.shard), |local, body| content::content(local.engine, local.views, &body));
+
+    /// Reads segments again, repairs the damaged ones, and answers when that is done.
+    Scrub: Post "/v1/scrub", health::ScrubBody => ScrubReport, Full, Question,
+        OwnCopy(|body| body.shard, |call, body| health::scrub(call.engine, body));
+
+    /// Gives a file of the node's engine its registered content again.
+    RestoreFile: Post "/v1/restore", health::RestoreBody => health::RestoreReport, Full, Once,
+        OwnCopy(|body| body.shard, |call, body| health::restore(call.engine, body));
+
+    /// Brings a shard up to date, and answers when it is.
+    SyncShard: Post "/v1/sync", health::SyncBody => health::SyncReport, Full, Question,
+        OwnCopy(|body| body.shard, |call, body| health::sync(call.engine, &body));
+
+    /// Makes a restored file of the shard's directory a growing file that is durable on a majority. If other nodes
+    /// hold the shard, it only compares.
+    RestoreTail: Post "/v1/tail-restore", tails::TailRestoreBody => tails::TailRestoreReport, Full, Repeatable,
+        AnyHolder(|body| Wanted::shard(body.shard), |local, body| tails::restore(local, &body));
+
+    /// Ends a step of `backup restore`: puts the staged objects, and answers when a majority has them and the
+    /// registered files.
+    Restored: Post "/v1/restored", RestoredFiles => Empty, Full, Repeatable,
+        Here(|call, body| change::restored(call.engine, &body));
+
+    /// Returns the next bytes of a growing file, after a line of JSON. Answers 409 if the file was removed or deleted.
+    Tail: Post "/v1/tail", tails::TailBody => TailPiece, Full, Question,
+        AnyHolder(|body| Wanted::shard(body.shard), |local, body| tails::follow(local.engine, body));
+
+    /// Accepts for ten minutes that changes of the voters lose a growing file. Answers 404 if no member has it.
+    AcceptTailLoss: Post "/v1/tail-loss", tails::TailPathBody => Empty, Full, Repeatable,
+        OwnCopy(|body| body.shard, |call, body| tails::accept_loss(call.engine, &body).map(|()| Empty {}));
+
+    /// Removes a growing file on every node. Answers 404 if there is none.
+    RemoveTail: Post "/v1/tail-remove", tails::TailPathBody => Empty, Full, Once,
+        OwnCopy(|body| body.shard, |call, body| tails::remove(call.engine, &body).map(|()| Empty {}));
+
+    /// Returns a page of the files in the trashes of all members.
+    Trash: Post "/v1/trash/list", trash::TrashListBody => TrashListing, Read, Question,
+        Here(|call, body| trash::list(call.engine, &body));
+
+    /// Returns up to 1 MiB of a file in a member's trash, as bytes that are not verified.
+    TrashContent: Post "/v1/trash/content", trash::TrashContentBody => Bytes, Full, Question,
+        Here(|call, body| trash::content(call.engine, &body));
+
+    /// Brings files back into a shard, and answers when that is done. For a shard with buckets, the node passes the
+    /// request on to a writer.
+    RestoreTrash: Post "/v1/trash/restore", trash::TrashRestoreBody => TrashRestored, Full, Repeatable,
+        Chosen(trash::other_writer, |local, body| trash::restore(local.engine, &body));
+
+    /// Removes the files in this node's trash.
+    EmptyTrash: Post "/v1/trash/empty", trash::TrashEmptyBody => TrashStatus, Full, Once,
+        Here(|call, body| trash::empty(call.engine, &body));
+
+    /// Makes a bucket, or sets its quota or its time in the trash.
+    ChangeBucket: Post "/v1/buckets", buckets::BucketChange => buckets::BucketChanged, Full, Repeatable,
+        Here(|call, body| buckets::change(call.engine, body));
+
+    /// Adds or removes an access key of the cluster. With 500, the change may have happened.
+    ChangeKey: Post "/v1/keys", keys::KeyBody => keys::KeyChanged, Full, Repeatable,
+        Here(|call, body| keys::change(call.engine, body, call.is_private));
+
+    /// Takes one step of a [restore](../operation.md#a-bucket-as-it-was), and returns its progress. The restore pauses
+    /// after 3 s without a request, and ends after ten minutes without one.
+    RestoreBucket: Post "/v1/buckets/restore", buckets::RestoreStep => buckets::RestoreProgress, Full, Repeatable,
+        Here(|call, body| buckets::step(call.engine, body));
+
+    /// Makes another member the leader of a group.
+    TransferLeader: Post "/v1/transfer-leader", members::TransferBody => Empty, Full, Repeatable,
+        Here(|call, body| members::transfer_leader(call.engine, &body));
 }

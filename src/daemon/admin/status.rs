@@ -6,7 +6,7 @@ use super::{health, tails};
 use crate::base::problems::Problem;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
-use crate::daemon::http::{Empty, Refusal, json, unavailable};
+use crate::daemon::http::{Empty, Refusal, unavailable};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
 use crate::daemon::{buckets, serving};
 use crate::handles::engine::Engine;
@@ -68,7 +68,7 @@ fn node_status(engine: &Engine) -> Result<NodeStatus, Refusal> {
     engine.status().wait().map(|status| cuts::with_readiness(engine, status)).map_err(unavailable)
 }
 
-pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
+pub(super) fn report(engine: &Engine) -> Result<StatusReport, Refusal> {
     let (level, heard) = peers(engine)?;
     let warnings = block_on(engine.admin().warnings()).map_err(unavailable)?;
     let status = node_status(engine)?;
@@ -80,7 +80,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
     let problems = engine.problems();
     let s3 = figures::status(engine, &health);
     let founding = engine.admin().founding().wait().map_err(unavailable)?.map(|id| id.to_string());
-    Ok(json(StatusReport {
+    Ok(StatusReport {
         status,
         founding,
         level,
@@ -96,7 +96,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         disk,
         s3,
         s3_work: figures::work(engine),
-    }))
+})
 }
 
 /// Returns the metrics of the node in the format of Prometheus.
@@ -128,14 +128,13 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
     }))
 }
 
-pub(super) fn members(engine: &Engine) -> Result<String, Refusal> {
+pub(super) fn members(engine: &Engine) -> Result<MembersReport, Refusal> {
     let (level, heard) = peers(engine)?;
-    engine
-        .admin()
-        .members()
-        .wait()
-        .map_err(unavailable)
-        .map(|members| json(MembersReport { members, level, heard }))
+    engine.admin().members().wait().map_err(unavailable).map(|members| MembersReport {
+        members,
+        level,
+        heard,
+    })
 }
 
 /// Returns the level of the cluster, and which members are heard.
@@ -146,11 +145,11 @@ fn peers(engine: &Engine) -> Result<(ClusterLevel, Vec<HeardStatus>), Refusal> {
     ))
 }
 
-pub(super) fn ready(engine: &Engine) -> Result<String, Refusal> {
+pub(super) fn ready(engine: &Engine) -> Result<Empty, Refusal> {
     let status = node_status(engine)?;
-    if status.ready { Ok(json(Empty {})) } else { Err((503, status.not_ready.join("; "))) }
+    if status.ready { Ok(Empty {}) } else { Err(unavailable(status.not_ready.join("; "))) }
 }
 
-pub(super) fn ready_for_clients(engine: &Engine) -> Result<String, Refusal> {
-    serving::probe(engine, None).map(|()| json(Empty {})).map_err(|why| (503, why))
+pub(super) fn ready_for_clients(engine: &Engine) -> Result<Empty, Refusal> {
+    serving::probe(engine, None).map(|()| Empty {}).map_err(unavailable)
 }

@@ -4,8 +4,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::current::become_current;
+use super::endpoint::Local;
+use super::formats::TailPiece;
+use super::placement;
 use crate::base::ids::{Nanos, ShardId};
-use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::daemon::http::{Refusal, conflict, invalid, not_found, unavailable};
 use crate::flows::backup::NodeError;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
@@ -73,18 +76,17 @@ pub struct TailRestoreReport {
     pub restored: bool,
 }
 
-/// Makes a file of the shard's directory a growing file. Without `may_open`, only compares the growing file with it.
-pub(super) fn restore(
-    engine: &Engine,
-    args: &TailRestoreBody,
-    may_open: bool,
-) -> Result<TailRestoreReport, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (409, error.to_string()))?;
-    let root = args.root.parse().map_err(|_| (400, "root must be a digest".to_owned()))?;
+/// Makes a file of the shard's directory a growing file. If the client has put that file on a node without the shard,
+/// only compares the growing file with it.
+pub(super) fn restore(local: &Local<'_>, args: &TailRestoreBody) -> Result<TailRestoreReport, Refusal> {
+    let engine = local.engine;
+    let may_open = !local.is_passed_on && placement::elsewhere(engine, ShardId(args.shard)).is_none();
+    let shard = engine.shard(ShardId(args.shard)).map_err(conflict)?;
+    let root = args.root.parse().map_err(|_| invalid("root must be a digest"))?;
     let work = if may_open { Shard::reopen_restored } else { Shard::has_restored };
     match work(&shard, &args.path, args.bytes, root) {
         Ok(restored) => Ok(TailRestoreReport { restored }),
-        Err(NodeError::Refused(why)) => Err((409, why)),
+        Err(NodeError::Refused(why)) => Err(conflict(why)),
         Err(error) => Err(unavailable(error)),
     }
 }
@@ -94,7 +96,7 @@ pub(super) fn accept_loss(engine: &Engine, args: &TailPathBody) -> Result<(), Re
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     match shard.admin().accept_tail_loss(&args.path).wait() {
         Ok(true) => Ok(()),
-        Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", args.path))),
+        Ok(false) => Err(not_found(format!("no member that answers has the growing file {:?}", args.path))),
         Err(error) => Err(unavailable(error)),
     }
 }
@@ -104,20 +106,20 @@ pub(super) fn remove(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     match shard.discard_tail(&args.path, REMOVE_TIME).wait() {
         Ok(true) => Ok(()),
-        Ok(false) => Err((404, format!("shard {} has no growing file {:?}", args.shard, args.path))),
-        Err(error @ TailError::Path { .. }) => Err((400, error.to_string())),
+        Ok(false) => Err(not_found(format!("shard {} has no growing file {:?}", args.shard, args.path))),
+        Err(error @ TailError::Path { .. }) => Err(invalid(error)),
         Err(error @ (TailError::NoQuorum { .. } | TailError::Stopped | TailError::Busy)) => {
             Err(unavailable(error))
         }
-        Err(error) => Err((409, error.to_string())),
+        Err(error) => Err(conflict(error)),
     }
 }
 
 /// Returns the next bytes of a growing file with their head.
-pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
+pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<TailPiece, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let place = args.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
-    let place = place.map_err(|error| (400, error.to_string()))?;
+    let place = place.map_err(invalid)?;
     let follower = shard.follow_tail(&*args.path).from(place).named(args.reader.unwrap_or_default());
     let wait = Nanos::from_millis(args.wait_millis.min(WAIT_MILLIS_MAX));
     let mut read = block_on(follower.clone().next(wait));
@@ -130,15 +132,15 @@ pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u
     match read {
         Ok(TailBytes { bytes, place, is_end, lag_bytes, lag_millis, .. }) => {
             let place = place.to_string();
-            Ok((TailHead { place, gap: false, end: is_end, lag_bytes, lag_millis }, bytes))
+            Ok(TailPiece { head: TailHead { place, gap: false, end: is_end, lag_bytes, lag_millis }, bytes })
         }
         Err(FollowError::Gap { from }) => {
             let head =
                 TailHead { place: from.to_string(), gap: true, end: false, lag_bytes: 0, lag_millis: 0 };
-            Ok((head, Vec::new()))
+            Ok(TailPiece { head, bytes: Vec::new() })
         }
-        Err(error @ FollowError::Path { .. }) => Err((400, error.to_string())),
-        Err(error @ FollowError::Removed) => Err((409, error.to_string())),
+        Err(error @ FollowError::Path { .. }) => Err(invalid(error)),
+        Err(error @ FollowError::Removed) => Err(conflict(error)),
         Err(error) => Err(unavailable(error)),
     }
 }

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::elsewhere::Wanted;
 use crate::base::ids::ShardId;
-use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::daemon::http::{Refusal, conflict, declined, not_found, unavailable};
 use crate::handles::engine::Engine;
 use crate::handles::view::View;
 use crate::shard::types::error::ViewError;
@@ -39,6 +40,13 @@ pub struct ViewBody {
     /// Ends the view after this page.
     #[serde(default)]
     pub last: bool,
+}
+
+impl ViewBody {
+    /// Returns the holder that may answer. A new view has only the files of its node.
+    pub(super) fn wanted(&self) -> Wanted {
+        Wanted { shard: ShardId(self.shard), needs_all_files: self.view.is_none() }
+    }
 }
 
 /// Page of a view.
@@ -93,8 +101,7 @@ impl Views {
     /// Returns a view that a client holds, and prolongs its life.
     pub(super) fn get(&self, name: &str) -> Result<View, Refusal> {
         let mut all = self.held.lock();
-        let held =
-            all.get_mut(name).ok_or_else(|| (404, "the view has ended; open another one".to_owned()))?;
+        let held = all.get_mut(name).ok_or_else(|| not_found("the view has ended; open another one"))?;
         held.until = Instant::now() + LIFE;
         Ok(held.view.clone())
     }
@@ -115,7 +122,7 @@ impl Views {
         let mut all = self.held.lock();
         let most = VIEWS_MAX + 2 * shards as usize;
         if all.len() >= most {
-            return Err((503, format!("clients hold {most} views already")));
+            return Err(unavailable(format!("clients hold {most} views already")));
         }
         all.insert(name.clone(), Held { view, until: Instant::now() + LIFE });
         if all.len() == 1 {
@@ -144,12 +151,12 @@ impl Views {
             Some(name) => (name.clone(), self.get(&name)?, None, Vec::new()),
             None => {
                 if is_copying(engine, shard.id()) {
-                    return Err((409, "this node is still getting its copy of the shard".to_owned()));
+                    return Err(conflict("this node is still getting its copy of the shard"));
                 }
                 let (view, ends) = shard.view_for_backup(args.stale).map_err(|error| {
                     // The node has waited already, so a client gains nothing by asking again at once.
                     let has_waited = matches!(error, ViewError::NoLeader | ViewError::NotReadable { .. });
-                    (if has_waited { 409 } else { 503 }, error.to_string())
+                    declined(!has_waited, error)
                 })?;
                 let growing = view.growing().to_vec();
                 (self.hold(view.clone(), engine.config().shards)?, view, Some(growing), ends)

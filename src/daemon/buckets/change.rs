@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{self, Question, ask, writer_of};
 use crate::base::buckets::{BUCKET_SETTINGS, KEEP_LABEL, QUOTA_LABEL};
-use crate::daemon::http::{Refusal, declined, unavailable};
+use crate::daemon::http::{Refusal, conflict, declined, invalid, unavailable};
 use crate::handles::engine::Engine;
 use crate::handles::repeat::repeat;
 use crate::handles::shard::Shard;
@@ -47,9 +47,9 @@ pub struct BucketChanged {
 /// Has a change performed by the node that writes the bucket's shard.
 pub fn change(engine: &Engine, change: BucketChange) -> Result<BucketChanged, Refusal> {
     if change.create && change.keep_seconds.is_some() {
-        return Err((400, "make the bucket first, and then set keep_seconds".to_owned()));
+        return Err(invalid("make the bucket first, and then set keep_seconds"));
     } else if change.quota_bytes.is_some() && (change.create || change.keep_seconds.is_some()) {
-        return Err((400, "set quota_bytes in a request of its own".to_owned()));
+        return Err(invalid("set quota_bytes in a request of its own"));
     }
     let shard = members::shard_of(engine, &change.bucket, change.create)?;
     ask(engine, writer_of(engine, shard)?, &Question::Change { shard: shard.0, change })
@@ -73,7 +73,7 @@ pub(super) fn perform(
 pub(super) fn make(engine: &Engine, shard: &Shard, bucket: &str) -> Result<bool, Refusal> {
     let adopts = s3::figures::settings(engine).is_some_and(|settings| settings.adopts_folders);
     block_on(s3::make_bucket(shard, bucket, adopts))
-        .map_err(|(status, why)| declined(matches!(status, 500 | 503), why))
+        .map_err(|(status, why)| declined(matches!(status, 500 | 503), Refusal::new(status, why).error))
 }
 
 /// Returns the present version of a path.
@@ -93,7 +93,7 @@ pub(super) fn commit(shard: &Shard, batch: impl Fn() -> Batch) -> Result<(), Cha
 pub(super) fn refusal_of(error: &ChangeError) -> Refusal {
     declined(
         error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::NotHolder { .. }),
-        error,
+        error.clone(),
     )
 }
 
@@ -111,7 +111,7 @@ fn set(shard: &Shard, bucket: &str, label: &str, value: Option<u64>) -> Result<b
         // The settings of a deleted bucket still decide about its trash, and about a bucket of the same name.
         let is_known = before.is_some() || find(shard, &record_of(bucket))?.is_some();
         if !is_known {
-            return Err((409, format!("there is no bucket {bucket:?}; see `ringway bucket list`")));
+            return Err(conflict(format!("there is no bucket {bucket:?}; see `ringway bucket list`")));
         } else if before == value {
             return Ok(false);
         }

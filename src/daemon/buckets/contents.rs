@@ -193,7 +193,7 @@ impl<'a> Contents<'a> {
             }
             Way::Live(node, shard, id) => {
                 ask_for_bytes(self.engine, node, &Question::Read { shard: shard.0, id, offset })
-                    .map_err(|(_, why)| why)
+                    .map_err(|refusal| refusal.to_string())
             }
             Way::Trash(node, shard, id) => match version.root.parse() {
                 Ok(root) => self

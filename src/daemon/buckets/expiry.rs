@@ -100,7 +100,7 @@ fn hour(seconds: u64) -> u64 {
 
 /// Returns the latest time that the clocks of a majority have reached.
 fn majority_time(engine: &Engine) -> Result<u64, String> {
-    let nodes = members::all(engine).map_err(|(_, why)| why)?;
+    let nodes = members::all(engine).map_err(|refusal| refusal.to_string())?;
     let told = ask_each::<u64>(engine, &nodes, &Question::Clock);
     let agreed = agreed_time(told.into_iter().map(|(_, time)| time.ok()).collect());
     agreed.ok_or_else(|| "no majority of the nodes tells its time".to_owned())

@@ -22,7 +22,7 @@ pub(super) fn live(engine: &Engine, shard: ShardId, bucket: &str, prefix: &str) 
     for node in members::holders(engine, shard)? {
         match live_at(engine, node, shard, bucket, prefix) {
             Ok(live) => return Ok(live),
-            Err((code, why)) => refusal = (code, format!("shard {shard}: {why}")),
+            Err(refused) => refusal = refused.context(format!("shard {shard}")),
         }
     }
     Err(refusal)
@@ -50,7 +50,7 @@ pub(super) fn evidence(
         loop {
             let NotePage { notes, next, era, ranges } = match page {
                 Ok(page) => page,
-                Err((_, why)) => break evidence.silent.push(why),
+                Err(refusal) => break evidence.silent.push(refusal.to_string()),
             };
             notes.into_iter().for_each(|note| evidence.add_note(node, note));
             let mut so_far = told.take().unwrap_or_else(|| NodeNotes { era, ranges: ranges[0].clone() });

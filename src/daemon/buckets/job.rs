@@ -11,7 +11,7 @@ use super::members::{self, Question, ask, writer_of};
 use super::messages::{FedPiece, Order, Phase, RestoreProgress, RestoreStep, Stop, WantedPiece};
 use super::restore;
 use crate::base::ids::NodeId;
-use crate::daemon::http::{Refusal, unavailable};
+use crate::daemon::http::{Refusal, conflict, invalid, unavailable};
 use crate::handles::engine::Engine;
 use crate::shard::types::buckets::BucketVersion;
 
@@ -53,7 +53,7 @@ pub fn step(engine: &Engine, step: RestoreStep) -> Result<RestoreProgress, Refus
             members::shard_of(engine, &order.bucket, has_backup)?;
             writer_of(engine, members::shard_of(engine, order.target(), has_backup)?)?
         }
-        (None, None) => return Err((400, "name the order or the node".to_owned())),
+        (None, None) => return Err(invalid("name the order or the node")),
     };
     ask(engine, node, &Question::Restore(step))
 }
@@ -100,7 +100,7 @@ fn find_or_begin(engine: &Engine, step: &RestoreStep) -> Result<Arc<Job>, Refusa
     }
     let node = engine.config().node;
     let unknown =
-        || (409, format!("node {node} has ended the restore, as by a restart; run the command again"));
+        || conflict(format!("node {node} has ended the restore, as by a restart; run the command again"));
     let order = step.order.clone().ok_or_else(unknown)?;
     let running = Vec::from_iter(jobs.values().filter(|job| !job.lock().progress.has_ended()));
     let (earlier, others): (Vec<_>, Vec<_>) =

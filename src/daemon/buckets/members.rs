@@ -8,7 +8,7 @@ use super::messages::RestoreStep;
 use super::{job, list};
 use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId, UnixNanos};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::{Answer, Refusal, not_found, parse, unavailable};
+use crate::daemon::http::{Answer, Refusal, conflict, invalid, not_found, parse, unavailable};
 use crate::daemon::passing::{answer_of, passed_on};
 use crate::handles::buckets::{LocalBuckets, live_versions};
 use crate::handles::engine::Engine;
@@ -73,23 +73,23 @@ pub(crate) fn writer_of(engine: &Engine, shard: ShardId) -> Result<NodeId, Refus
         Ok(_) => Ok(engine.config().node),
         // A shard goes on while the cluster's own group has no majority.
         Err(_) if is_open(engine, shard) => Ok(engine.config().node),
-        Err(why) => Err(unavailable(format!("shard {shard}: {why}"))),
+        Err(why) => Err(unavailable(why).context(format!("shard {shard}"))),
     }
 }
 
 /// Returns the shard of a bucket. With `creates`, the first bucket of a cluster fixes the shards for all.
 pub(super) fn shard_of(engine: &Engine, bucket: &str, creates: bool) -> Result<ShardId, Refusal> {
-    s3::check_bucket(bucket).map_err(|error| (400, format!("{bucket:?}: {}", error.message)))?;
+    s3::check_bucket(bucket).map_err(|error| invalid(format!("{bucket:?}: {}", error.message)))?;
     let mut shards = engine.admin().bucket_shards(WITHIN).wait().map_err(unavailable)?;
     if shards.is_empty() && creates {
         let lacking =
-            || (409, "this node has no section `[s3]`; ask one that has, for the first bucket".to_owned());
+            || conflict("this node has no section `[s3]`; ask one that has, for the first bucket");
         let wanted = s3::figures::settings(engine).ok_or_else(lacking)?.shards;
         let wanted = wanted.map(|all| all.into_iter().map(ShardId).collect());
         shards = engine.admin().fix_bucket_shards(wanted, WITHIN).wait().map_err(unavailable)?;
     }
     match shards.len() {
-        0 => Err((409, format!("the cluster has never had a bucket, so there is no {bucket:?}"))),
+        0 => Err(conflict(format!("the cluster has never had a bucket, so there is no {bucket:?}"))),
         count => Ok(shards[place_of(bucket, count)]),
     }
 }
@@ -105,7 +105,7 @@ pub(super) fn unread(shard: &Shard, error: &LocateError) -> Refusal {
     if matches!(error, LocateError::NoLeader) {
         return unavailable(format!("no leader of shard {id} has answered; start the nodes that are down"));
     }
-    unavailable(format!("shard {id}: {error}"))
+    unavailable(error.clone()).context(format!("shard {id}"))
 }
 
 /// Returns all members, with this node first.
@@ -174,9 +174,10 @@ fn send<'a>(engine: &'a Engine, node: NodeId, question: &'a Question) -> Pending
     let body = serde_json::to_string(question).expect("plain values serialise");
     let reply = engine.admin().read_at(node, passed_on(BETWEEN_MEMBERS, body), time);
     Box::new(move || {
-        let bytes =
-            reply.wait().map_err(|error| unavailable(format!("node {node} does not answer: {error}")))?;
-        Ok(answer_of(BETWEEN_MEMBERS, bytes)?.bytes)
+        let bytes = reply
+            .wait()
+            .map_err(|error| unavailable(error).context(format!("node {node} does not answer")))?;
+        answer_of(bytes)
     })
 }
 
@@ -221,5 +222,5 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
 }
 
 fn encode(value: impl Serialize) -> Result<Vec<u8>, Refusal> {
-    serde_json::to_vec(&value).map_err(unavailable)
+    serde_json::to_vec(&value).map_err(|error| unavailable(error.to_string()))
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::daemon::http::Refusal;
 use crate::shard::types::buckets::BucketVersion;
 
 /// Most keys that the progress names.
@@ -171,9 +172,9 @@ impl RestoreProgress {
     }
 }
 
-impl From<(u16, String)> for Stop {
-    fn from(refusal: (u16, String)) -> Self {
-        Self(if refusal.0 == 503 { Phase::Unavailable } else { Phase::Failed }, refusal.1)
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self(if refusal.status == 503 { Phase::Unavailable } else { Phase::Failed }, refusal.to_string())
     }
 }
 

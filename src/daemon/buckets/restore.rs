@@ -356,9 +356,9 @@ impl Restore<'_> {
         let since = since.saturating_mul(Nanos::SECOND.0);
         let question = Question::Hold { shard: self.source.0, bucket, target, since, seconds };
         for (node, answer) in ask_each::<()>(self.engine, &self.nodes.clone(), &question) {
-            if let Err((_, why)) = answer {
+            if let Err(refusal) = answer {
                 self.nodes.retain(|one| *one != node);
-                self.silent.push(why);
+                self.silent.push(refusal.to_string());
             }
         }
     }

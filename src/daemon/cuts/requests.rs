@@ -13,7 +13,7 @@ use super::{Directory, all, run_keeper};
 use crate::base::ids::ShardId;
 use crate::base::job::JobSignal;
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::{Refusal, unavailable};
+use crate::daemon::http::{Refusal, conflict, not_found, unavailable};
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
 use crate::flows::cuts::{About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Shown};
 use crate::handles::engine::Engine;
@@ -141,9 +141,10 @@ pub fn wait(engine: &Engine, args: &WaitBody) -> Result<WaitReport, Refusal> {
 fn inside(directory: &Path, given: &str) -> Result<String, Refusal> {
     let whole = directory.join(given);
     let real = |folder: &Path| {
-        folder.canonicalize().map_err(|error| (409, format!("{given:?} is in no cut: {error}")))
+        folder.canonicalize().map_err(|error| conflict(format!("{given:?} is in no cut: {error}")))
     };
-    let outside = || (409, format!("{given:?} is no file below {}, so no cut has it", directory.display()));
+    let outside =
+        || conflict(format!("{given:?} is no file below {}, so no cut has it", directory.display()));
     let (Some(folder), Some(Component::Normal(name))) = (whole.parent(), whole.components().next_back())
     else {
         return Err(outside());
@@ -170,8 +171,8 @@ fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result
     let (before, is_read) = match listed(control, args) {
         Ok(status) => (status, true),
         // The decision is about the directory then, and leaves the kept cuts alone.
-        Err((_, why)) if args.cut.is_none() && control.status().gives_no_cut => {
-            tracing::warn!(shard = args.shard, why, "the list of deletions lacks the kept cuts");
+        Err(why) if args.cut.is_none() && control.status().gives_no_cut => {
+            tracing::warn!(shard = args.shard, %why, "the list of deletions lacks the kept cuts");
             (CutStatus { kept: Vec::new(), ..control.status() }, true)
         }
         Err(refusal) if args.action == DeletionsAction::List => return Err(refusal),
@@ -247,8 +248,8 @@ fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refus
         // The cut of a list would delete the files that are to return.
         return Ok(status);
     }
-    Ok(list(LOOK_TIME.min(time / 2)).unwrap_or_else(|(_, why)| {
-        tracing::warn!(shard = args.shard, why, "the list of deletions is that of the writer's last look");
+    Ok(list(LOOK_TIME.min(time / 2)).unwrap_or_else(|why| {
+        tracing::warn!(shard = args.shard, %why, "the list of deletions is that of the writer's last look");
         status
     }))
 }
@@ -257,7 +258,7 @@ fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refus
 pub(super) fn with_section(engine: &Engine, shard: u32) -> Result<Directory, Refusal> {
     let found = all(engine).remove(&shard).filter(|directory| directory.has_section);
     found.ok_or_else(|| {
-        (404, format!("the node has no section [register.{shard}] with `engine` or `markers`"))
+        not_found(format!("the node has no section [register.{shard}] with `engine` or `markers`"))
     })
 }
 
@@ -274,5 +275,5 @@ pub(super) fn poll_now(reply: &mut Reply<CutAnswer>) -> Poll<Result<Option<CutSu
 /// Returns the cut in the answer of a keeper. `None` is an answer that has not come in time.
 pub(super) fn cut_of(answer: Option<Result<CutAnswer, NoAnswer>>) -> Result<Option<CutSummary>, Refusal> {
     let late = || unavailable("no cut has reached a majority in time; `ringway status` says why");
-    answer.ok_or_else(late)?.map_err(unavailable)?.map_err(|why| (409, why))
+    answer.ok_or_else(late)?.map_err(unavailable)?.map_err(conflict)
 }

@@ -19,7 +19,7 @@ use super::run_keeper::KnownRuns;
 use super::runs::RunState;
 use crate::base::ids::ShardId;
 use crate::base::job::{Job, JobSignal};
-use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::daemon::http::{Refusal, conflict, not_found, unavailable};
 use crate::daemon::presets::{self, Stop};
 use crate::flows::cuts::CutRequest;
 use crate::handles::engine::Engine;
@@ -76,7 +76,7 @@ pub fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refusal> {
     let stop = admission.0.lock().as_ref().ok_or_else(stopping)?.stops.get(&args.shard).copied();
     let directory = directory?;
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
-    let text = shard.directory().to_str().ok_or((409, "the directory's path is not UTF-8".to_owned()))?;
+    let text = shard.directory().to_str().ok_or(conflict("the directory's path is not UTF-8"))?;
     let (stop_signal, stop_millis) = stop.map(|stop| (stop.signal, stop.seconds * 1000)).unzip();
     let report = RunReport { directory: text.into(), stop_signal, stop_millis, takes_reports: true };
     if args.only_checks {
@@ -87,7 +87,7 @@ pub fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refusal> {
             let elsewhere =
                 "the node is on another host or in another network namespace; run the command beside it";
             if error.kind() == io::ErrorKind::ConnectionRefused {
-                (409, elsewhere.to_owned())
+                conflict(elsewhere)
             } else {
                 unavailable(error)
             }
@@ -209,7 +209,7 @@ impl Connection {
                 let asked = self.directory.control.ask(CutRequest::Wait);
                 let cut = cut_of(signal.wait_within(asked, Duration::from_millis(millis)))
                     .map(drop)
-                    .map_err(|(_, why)| why);
+                    .map_err(|refusal| refusal.to_string());
                 let _has_gone = answer(&self.stream, &CutAnswer { cut }, None);
             }
             RunnerReport::Unknown(_) => {}

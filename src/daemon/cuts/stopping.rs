@@ -98,7 +98,7 @@ fn wait_for_cut(control: &CutControl) -> Result<(), String> {
     loop {
         thread::sleep(LOOK);
         if let Poll::Ready(answer) = poll_now(&mut reply) {
-            return answer.map(drop).map_err(|(_, why)| why);
+            return answer.map(drop).map_err(|refusal| refusal.to_string());
         } else if looked_at.elapsed() < PROGRESS_INTERVAL {
             continue;
         }

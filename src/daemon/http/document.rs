@@ -1,20 +1,14 @@
-//! Answers and refusals, and the JSON documents in requests and answers.
+//! Answers, and the JSON documents in requests and answers.
 
-use std::fmt::Display;
 use std::io;
 
 use serde::{Deserialize, Serialize};
 
+use super::refusal::{self, invalid};
 use crate::store::blocking::cached::CachedPart;
 
 /// Version of every JSON document. New fields do not change it. Fields are never removed, and keep their meaning.
 const VERSION: u32 = 1;
-
-/// Answer to a failed request.
-#[derive(Serialize, Deserialize, Debug)]
-pub struct ErrorBody {
-    pub error: String,
-}
 
 #[derive(Serialize)]
 pub struct Document<T> {
@@ -29,49 +23,20 @@ impl<T> Document<T> {
     }
 }
 
-#[derive(Serialize)]
+/// Document without fields.
+#[derive(Serialize, Deserialize)]
 pub struct Empty {}
 
 pub fn json<T: Serialize>(body: T) -> String {
     serde_json::to_string(&Document::of(body)).expect("plain values serialise")
 }
 
-pub fn parse<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, Refusal> {
-    serde_json::from_str(body).map_err(|error| (400, error.to_string()))
+pub fn parse<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, refusal::Refusal> {
+    serde_json::from_str(body).map_err(|error| invalid(error.to_string()))
 }
 
-/// Decodes the `%xx` escapes of a URL.
-pub(crate) fn unescape(text: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let pair = [bytes.next()?, bytes.next()?];
-        // `from_str_radix` alone would accept a sign.
-        let digits = std::str::from_utf8(&pair).ok().filter(|_| pair.iter().all(u8::is_ascii_hexdigit))?;
-        out.push(u8::from_str_radix(digits, 16).ok()?);
-    }
-    String::from_utf8(out).ok()
-}
-
-/// Status code and reason of a refused request.
-pub type Refusal = (u16, String);
-
-pub(crate) fn not_found(why: impl Display) -> Refusal {
-    (404, why.to_string())
-}
-
-pub fn unavailable(why: impl Display) -> Refusal {
-    (503, why.to_string())
-}
-
-/// Returns the refusal of a change: 503 if a later attempt may succeed, and 409 otherwise.
-pub(crate) fn declined(is_later: bool, why: impl Display) -> Refusal {
-    (if is_later { 503 } else { 409 }, why.to_string())
-}
+/// Status code and reason with which the server itself refuses a request.
+pub(super) type Refusal = (u16, String);
 
 /// Answer to a request.
 pub struct Answer {
@@ -87,21 +52,19 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Content type of a document.
+    pub(crate) const JSON: &str = "application/json";
+    /// Content type of the content of files.
+    pub(crate) const BYTES: &str = "application/octet-stream";
+
     /// Returns an answer with a JSON document.
     pub fn json(code: u16, text: String) -> Self {
-        Self {
-            code,
-            content_type: "application/json",
-            text,
-            bytes: Vec::new(),
-            parts: Vec::new(),
-            allow: None,
-        }
+        Self { code, content_type: Self::JSON, text, bytes: Vec::new(), parts: Vec::new(), allow: None }
     }
 
     /// Returns an answer with the content of a file.
     pub fn content(bytes: Vec<u8>) -> Self {
-        Self { content_type: "application/octet-stream", bytes, ..Self::json(200, String::new()) }
+        Self { content_type: Self::BYTES, bytes, ..Self::json(200, String::new()) }
     }
 
     /// Returns the same answer with the parts of files among its bytes.
@@ -111,20 +74,8 @@ impl Answer {
         Ok(self)
     }
 
-    pub fn refusal(refusal: Refusal) -> Self {
-        let (code, error) = refusal;
-        Self::json(code, json(ErrorBody { error }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn escapes_are_undone_and_broken_ones_refused() {
-        assert_eq!(unescape("a%20b/%C3%BC"), Some("a b/ü".to_owned()));
-        assert_eq!((unescape("%2"), unescape("%+1")), (None, None));
-        assert_eq!(unescape("%ff"), None);
+    pub(crate) fn refusal(refusal: impl Into<refusal::Refusal>) -> Self {
+        let refusal = refusal.into();
+        Self::json(refusal.status, json(refusal.body()))
     }
 }

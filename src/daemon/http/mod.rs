@@ -2,9 +2,12 @@
 
 mod connection_table;
 mod document;
+mod refusal;
 mod server;
 mod stream;
 
-pub use document::{Answer, Document, Empty, ErrorBody, Refusal, json, parse, unavailable};
-pub(crate) use document::{declined, not_found, unescape};
+pub(crate) use document::{Answer, json, parse};
+pub use document::{Document, Empty};
+pub use refusal::{ErrorBody, Refusal};
+pub(crate) use refusal::{conflict, declined, invalid, not_found, unavailable};
 pub(super) use server::{Request, Server};

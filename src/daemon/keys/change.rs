@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Question, WITHIN, ask_all, names};
 use crate::base::ids::Nanos;
-use crate::daemon::http::{Refusal, declined, unavailable};
+use crate::daemon::http::{Refusal, conflict, declined, invalid, unavailable};
 use crate::handles::engine::Engine;
 use crate::handles::keys::ClusterKeys;
 use crate::s3::{Key, figures};
@@ -82,8 +82,11 @@ pub fn change(engine: &Engine, body: KeyBody, is_private: bool) -> Result<KeyCha
     let secret =
         if body.remove { remove(engine, body).map(|()| None)? } else { Some(add(engine, body, is_private)?) };
     // The change has happened, so a failure here must not look like one that can be repeated.
-    let answers = ask_all(engine, &Question { confirms: true, id: id.clone() }).map_err(|(_, why)| {
-        (500, format!("the key was changed, but no node could confirm that: {why}; see `ringway key list`"))
+    let answers = ask_all(engine, &Question { confirms: true, id: id.clone() }).map_err(|why| {
+        Refusal::new(
+            500,
+            format!("the key was changed, but no node could confirm that: {why}; see `ringway key list`"),
+        )
     })?;
     Ok(KeyChanged {
         id,
@@ -97,25 +100,25 @@ pub fn change(engine: &Engine, body: KeyBody, is_private: bool) -> Result<KeyCha
 fn add(engine: &Engine, body: KeyBody, is_private: bool) -> Result<String, Refusal> {
     let KeyBody { id, read_only, buckets, .. } = body;
     let key = Key { id, read_only, buckets, ..Key::random().map_err(unavailable)? };
-    check(&key).map_err(|why| (400, why))?;
+    check(&key).map_err(invalid)?;
     let allows_plain = figures::settings(engine).is_some_and(|settings| settings.allows_plain);
     if !is_private && !allows_plain {
         let why =
             "the secret would reach you unencrypted; ask on the node's own host, or set `admin_tls = true`";
-        return Err((409, format!("{why}, {PLAIN_REMEDY}")));
+        return Err(conflict(format!("{why}, {PLAIN_REMEDY}")));
     }
     let answers = ask_all(engine, &Question { confirms: false, id: key.id.clone() })?;
     let plain = answers.nodes_where(|told| told.has_plain_links);
     if !plain.is_empty() && !allows_plain {
         let why = format!("node {} would pass the secret on unencrypted", names(&plain));
-        return Err((409, format!("{why}; set `tls = \"require\"` on all nodes, {PLAIN_REMEDY}")));
+        return Err(conflict(format!("{why}; set `tls = \"require\"` on all nodes, {PLAIN_REMEDY}")));
     }
     let with_id = answers.nodes_where(|told| told.has_id);
     if !with_id.is_empty() {
-        return Err((
-            409,
-            format!("the file of keys of node {} has this id; choose another one", names(&with_id)),
-        ));
+        return Err(conflict(format!(
+            "the file of keys of node {} has this id; choose another one",
+            names(&with_id)
+        )));
     }
     let Key { id, secret, read_only, buckets } = key;
     commit(engine, KeyChange::Add(AccessKey { id, secret: secret.clone(), read_only, buckets }))?;
@@ -124,7 +127,7 @@ fn add(engine: &Engine, body: KeyBody, is_private: bool) -> Result<String, Refus
 
 fn remove(engine: &Engine, body: KeyBody) -> Result<(), Refusal> {
     if body.read_only || body.buckets.is_some() {
-        return Err((400, "a key is removed as a whole, without `read_only` and `buckets`".to_owned()));
+        return Err(invalid("a key is removed as a whole, without `read_only` and `buckets`"));
     } else if current(engine)?.by_id.contains_key(&body.id) {
         return commit(engine, KeyChange::Remove(body.id));
     }
@@ -134,7 +137,7 @@ fn remove(engine: &Engine, body: KeyBody) -> Result<(), Refusal> {
         true => "see `ringway key list`".to_owned(),
         false => format!("delete it from the file of keys, or the environment, of node {}", names(&with_id)),
     };
-    Err((409, format!("the cluster has no key {:?}; {remedy}", question.id)))
+    Err(conflict(format!("the cluster has no key {:?}; {remedy}", question.id)))
 }
 
 fn check(key: &Key) -> Result<(), String> {
@@ -155,7 +158,7 @@ fn commit(engine: &Engine, change: KeyChange) -> Result<(), Refusal> {
     ClusterKeys(engine).change(change, COMMIT_TIME).wait().map_err(|error| {
         if error == DutyError::OutcomeUnknown {
             // A repetition would meet the key of this attempt, whose secret nobody has.
-            (500, "the change may have happened; look at `ringway key list` before you repeat it".to_owned())
+            Refusal::new(500, "the change may have happened; look at `ringway key list` before you repeat it")
         } else {
             declined(error.is_retryable(), error)
         }

@@ -67,9 +67,7 @@ pub(super) fn ask_all(engine: &Engine, question: &Question) -> Result<Answers, R
     let mut answers = BTreeMap::from([(own, answer(engine, question).ok())]);
     for (node, reply) in asked {
         let told = match reply.wait() {
-            Ok(bytes) => {
-                answer_of("", bytes).ok().and_then(|answer| serde_json::from_slice(&answer.bytes).ok())
-            }
+            Ok(bytes) => answer_of(bytes).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()),
             // An embedded node has no endpoint.
             Err(error) => is_not_served(&error).then(Told::default),
         };

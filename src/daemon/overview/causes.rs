@@ -74,7 +74,7 @@ const LAST_RESORTS: [Kind; 4] =
     [Kind::NoLeader, Kind::NoMajority, Kind::EngineMissing, Kind::GrowingFileBehind];
 
 /// Problem with those that follow from it.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub struct Cause {
     /// The problem to mend. It has the highest severity of all.
     pub cause: Finding,

@@ -9,7 +9,7 @@ use super::grid::{Known, ShardRow};
 use crate::daemon::cuts::runs::{EngineFigures, Run, RunState};
 
 /// Engine of a shard.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub struct EngineRow {
     pub shard: u32,
     /// `running`, `failing`, `failed`, `stopped`, `lost`, `finished`, or `none` if `ringway run` has started none.

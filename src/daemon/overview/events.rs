@@ -25,7 +25,7 @@ const MERGE_MILLIS: u64 = 60_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Change that a node has seen.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub(super) struct Event {
     unix_millis: u64,
     text: String,

@@ -16,7 +16,7 @@ use crate::base::ids::{Nanos, NodeId};
 use crate::base::job::Job;
 use crate::daemon::buckets::{self, BucketRow};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::{Refusal, json, unavailable};
+use crate::daemon::http::{Refusal, unavailable};
 use crate::handles::engine::Engine;
 use crate::s3::figures::S3Status;
 use crate::shard::types::duties::{ClusterMember, ClusterReport};
@@ -31,7 +31,7 @@ type RequestFigures = fn(&Engine, NodeId, Nanos) -> PendingFigures;
 pub(in crate::daemon) type PendingFigures = Box<dyn FnOnce() -> Result<Option<Figures>, String>>;
 
 /// Cluster as one node sees it.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub struct Overview {
     pub cluster: ClusterReport,
     pub verdict: Verdict,
@@ -44,7 +44,7 @@ pub struct Overview {
 }
 
 /// State and transfers of a member. The figures are `None` if it has told none.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub struct NodeRow {
     node: u64,
     /// State for people: that of the member, or `drained`, or `silent` until the leader has judged a silence.
@@ -60,8 +60,8 @@ pub struct NodeRow {
 pub(in crate::daemon) struct Gatherer {
     events: Events,
     _jobs: [Job; 2],
-    /// Time at which the latest gathering began, with its document and its verdict.
-    latest: Mutex<Option<(Instant, String, VerdictWord)>>,
+/// Time at which the latest gathering began, with its result.
+    latest: Mutex<Option<(Instant, Overview)>>,
 }
 
 impl Gatherer {
@@ -71,13 +71,13 @@ impl Gatherer {
         Ok(Self { events, _jobs: jobs, latest: Mutex::default() })
     }
 
-    /// Returns the document of an overview that is newer than the call.
-    pub(in crate::daemon) fn document(
+    /// Returns an overview that is newer than the call.
+    pub(in crate::daemon) fn overview(
         &self,
         engine: &Engine,
         request: RequestFigures,
-    ) -> Result<String, Refusal> {
-        self.newer(engine, request).map(|(text, _)| text)
+    ) -> Result<Overview, Refusal> {
+        self.newer(engine, request, Overview::clone)
     }
 
     /// Returns the verdict of an overview that is newer than the call, without its reasons.
@@ -86,22 +86,25 @@ impl Gatherer {
         engine: &Engine,
         request: RequestFigures,
     ) -> Result<VerdictWord, Refusal> {
-        self.newer(engine, request).map(|(_, word)| word)
+        self.newer(engine, request, |overview| overview.verdict.word())
     }
 
     /// Gathers an overview. Calls that wait share one, so many pages cannot flood the members.
-    fn newer(&self, engine: &Engine, request: RequestFigures) -> Result<(String, VerdictWord), Refusal> {
+    fn newer<T>(
+        &self,
+        engine: &Engine,
+        request: RequestFigures,
+        take: fn(&Overview) -> T,
+    ) -> Result<T, Refusal> {
         let called = Instant::now();
         let mut latest = self.latest.lock();
-        if let Some((_, text, word)) = latest.as_ref().filter(|(begun, ..)| *begun > called) {
-            return Ok((text.clone(), *word));
+        if let Some((_, overview)) = latest.as_ref().filter(|(begun, ..)| *begun > called) {
+            return Ok(take(overview));
         }
         let begun = Instant::now();
         let overview = Overview::gather(engine, request).map_err(unavailable)?;
-        let word = overview.verdict.word();
-        let text = json(Overview { events: self.events.latest(), ..overview });
-        *latest = Some((begun, text.clone(), word));
-        Ok((text, word))
+        let (_, overview) = latest.insert((begun, Overview { events: self.events.latest(), ..overview }));
+        Ok(take(overview))
     }
 }
 

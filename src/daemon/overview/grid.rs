@@ -26,7 +26,7 @@ pub(super) const FULL: [ProblemKind; 2] = [ProblemKind::DiskFull, ProblemKind::L
 const GOOD: [CopyState; 3] = [CopyState::Complete, CopyState::Fetching, CopyState::Held];
 
 /// Shard with its copies.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub struct ShardRow {
     pub shard: u32,
     pub leader: Option<u64>,
@@ -43,7 +43,7 @@ pub struct ShardRow {
 }
 
 /// Copy of a shard on one node.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub(super) struct CopyCell {
     pub(super) node: u64,
     pub(super) state: CopyState,
@@ -53,7 +53,7 @@ pub(super) struct CopyCell {
     lag: Option<CopyLag>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 struct CopyLag {
     entries: u64,
     files: u64,

@@ -37,7 +37,7 @@ const STARTING_SECONDS: u64 = 70;
 const LARGEST_BUCKETS: usize = 3;
 
 /// Verdict with its reasons.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Clone)]
 pub struct Verdict {
     pub state: Grade,
     /// Highest severity of the problems and notes.

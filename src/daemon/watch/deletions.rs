@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::leaving::Leaving;
 use super::outlines::Outlines;
 use crate::base::ids::ShardId;
-use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::daemon::http::{Refusal, conflict, not_found, unavailable};
 use crate::flows::cuts::{Rules, Shown};
 use crate::flows::undelete::restore_folders;
 use crate::handles::custody::returned_files;
@@ -115,7 +115,7 @@ impl DeletionsBody {
     /// Refuses a confirmation that answers another list than the present one.
     pub(crate) fn check_list(&self, present: &str) -> Result<(), Refusal> {
         let is_other = self.list_id.as_ref().is_some_and(|id| id != present);
-        if is_other { Err((409, Shown::CHANGED.to_owned())) } else { Ok(()) }
+        if is_other { Err(conflict(Shown::CHANGED)) } else { Ok(()) }
     }
 }
 
@@ -180,10 +180,10 @@ impl Directory {
             if began.elapsed() >= within {
                 hold.confirmed.clear();
                 let text = "`ringway status` says why, then confirm them again";
-                return Err((
-                    503,
-                    format!("{left} of {} deletions are not committed yet; {text}", paths.len()),
-                ));
+                return Err(unavailable(format!(
+                    "{left} of {} deletions are not committed yet; {text}",
+                    paths.len()
+                )));
             }
             drop(hold);
             thread::sleep(LOOK);
@@ -212,13 +212,12 @@ pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, 
     let shard = args.shard;
     let within = Duration::from_millis(args.timeout_millis);
     let directory = Directory::of(engine, shard).ok_or_else(|| {
-        (404, format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
+        not_found(format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
     })?;
     if args.cut.is_some() {
-        return Err((
-            409,
-            format!("the section [register.{shard}] has no markers, so the shard has no cuts"),
-        ));
+        return Err(conflict(format!(
+            "the section [register.{shard}] has no markers, so the shard has no cuts"
+        )));
     }
     let paths = match args.action {
         DeletionsAction::List => directory.hold().files.keys().cloned().collect(),
@@ -228,10 +227,9 @@ pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, 
             if let Some((path, why)) = done.failed.first() {
                 let back = done.restored.len();
                 let failed = done.failed.len();
-                return Err((
-                    409,
-                    format!("{back} files are back and {failed} are not, such as {path:?}: {why}"),
-                ));
+                return Err(conflict(format!(
+                    "{back} files are back and {failed} are not, such as {path:?}: {why}"
+                )));
             }
             done.restored
         }

@@ -8,7 +8,6 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::access::{certs, secret, token};
 use super::bucket::key;
-use super::client::endpoint::Done;
 use super::cluster::{self, drain, duties, members};
 use super::copy::{digest, pull, serve};
 use super::files::{change, cuts, deletions, fetch, follow, repair, segments, sync, trash};
@@ -22,7 +21,7 @@ use super::process::stop::{
 use super::process::{limit, log};
 use super::run::runner;
 use super::{backup, bucket, help, up};
-use crate::daemon::open_files;
+use crate::daemon::{Empty, open_files};
 
 /// Version of the program, and the highest level of a cluster that it supports.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (level ", env!("CARGO_PKG_VERSION_PATCH"), ")");
@@ -323,5 +322,5 @@ fn run(cli: Cli) -> Result<(), Failure> {
 
 fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
     fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(grammar(), dir)).map_err(at(dir))?;
-    print(output, &Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
+    print(output, &Empty {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
 }

@@ -1,14 +1,12 @@
 //! Reads a node for a backup through its admin endpoint. The node passes requests on for shards that others hold.
 
 use ringway::admin::backup::{BackupSource, HeldShard, NodeError, SourceCluster, SourceFile, SourceVersion};
-use ringway::status::PlacementReport;
 use ringway::{LogIndex, ShardId, TailBytes, TailPlace};
 
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client, repeated};
-use crate::cli::files::follow::read;
+use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client};
 use crate::cli::process::exit::Failure;
-use crate::daemon::{ContentBody, StatusReport, TailBody, ViewBody, ViewPage, ViewRow};
+use crate::daemon::{ContentBody, StatusReport, TailBody, ViewBody, ViewPage, ViewRow, routes};
 
 /// Time in which bytes become readable that the node has. A sealed file has to land first.
 const FOLLOW_MILLIS: u64 = 2000;
@@ -33,20 +31,20 @@ impl Source {
     }
 
     fn page(&self, body: &ViewBody) -> Result<ViewPage, RequestError> {
-        repeated(|| self.endpoint.post("/v1/view", body))
+        self.endpoint.retry::<routes::View>(body)
     }
 }
 
 impl BackupSource for Source {
     fn describe(&self) -> Result<SourceCluster, NodeError> {
-        let StatusReport { status, founding, .. } = self.endpoint.get("/v1/status")?;
-        let placed: PlacementReport = self.endpoint.get("/v1/placement")?;
+        let StatusReport { status, founding, .. } = self.endpoint.get::<routes::Status>()?;
+        let placed = self.endpoint.get::<routes::Placement>()?;
         let shards = match placed.shards.is_empty() {
             true => self.endpoint.shards()?.into_iter().map(ShardId).collect(),
             false => placed.shards.iter().map(|shard| ShardId(shard.shard)).collect(),
         };
         Ok(SourceCluster::new(status, founding, shards)
-            .with_settings(&self.endpoint.get("/v1/cluster")?, &placed))
+            .with_settings(&self.endpoint.get::<routes::Cluster>()?, &placed))
     }
 
     fn hold(
@@ -81,12 +79,15 @@ impl BackupSource for Source {
         // The view has fixed the content.
         let body =
             TailBody { shard: shard.0, path, place, reader: None, wait_millis: FOLLOW_MILLIS, stale: true };
-        let answer = repeated(|| self.endpoint.post_for_bytes("/v1/tail", &body))?;
-        let piece = read(&answer).and_then(|(head, bytes)| Some((head.place.parse().ok()?, bytes.to_vec())));
+        let answer = self.endpoint.retry::<routes::Tail>(&body)?;
         // The answer to a gap has no bytes.
         let mut found = TailBytes::default();
-        (found.place, found.bytes) =
-            piece.ok_or_else(|| NodeError::Refused("the node's answer has no place".to_owned()))?;
+        found.place = answer
+            .head
+            .place
+            .parse()
+            .map_err(|_| NodeError::Refused("the node's answer has no place".to_owned()))?;
+        found.bytes = answer.bytes;
         Ok(found)
     }
 }
@@ -120,7 +121,7 @@ impl HeldShard for HeldView<'_> {
 /// The node would keep deleted files for another minute.
 impl Drop for HeldView<'_> {
     fn drop(&mut self) {
-        let _ends_by_itself = self.source.endpoint.post::<ViewPage>("/v1/view", &self.after_last(true));
+        let _ends_by_itself = self.source.endpoint.call::<routes::View>(&self.after_last(true));
     }
 }
 
@@ -134,7 +135,7 @@ impl HeldView<'_> {
             view: Some(self.view.clone()),
             further: further.iter().map(|file| file.id.to_string()).collect(),
         };
-        Ok(repeated(|| self.source.endpoint.post_for_bytes("/v1/content", &body))?)
+        Ok(self.source.endpoint.retry::<routes::Content>(&body)?.bytes)
     }
 
     /// Returns the request for the empty page after the last path.

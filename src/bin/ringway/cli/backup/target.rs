@@ -5,19 +5,14 @@ use std::path::Path;
 
 use ringway::admin::backup::{NodeError, RestoreTarget};
 use ringway::admin::config::NodeConfig;
-use ringway::admin::trash::TrashListing;
 use ringway::internal::RestoredFiles;
 use ringway::status::{ClusterReport, PlacementReport};
 use ringway::{Digest, NewSegment, ShardId};
-use serde::de::IgnoredAny;
 
 use crate::cli::access::secret;
 use crate::cli::client::endpoint::{Endpoint, PAGE, each_segment, repeated};
 use crate::cli::process::exit::Failure;
-use crate::daemon::{
-    self, ChangeBody, DutyBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport,
-    TrashListBody,
-};
+use crate::daemon::{self, ChangeBody, DutyBody, FileFacts, Loaded, TailRestoreBody, TrashListBody, routes};
 
 /// Time limit of one registration. The answer has to come before the client gives the request up.
 const WITHIN_MILLIS: u64 = 15_000;
@@ -42,11 +37,11 @@ impl RestoreTarget for Target {
     }
 
     fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
-        Ok(repeated(|| self.endpoint.get("/v1/placement"))?)
+        Ok(self.endpoint.retry::<routes::Placement>(&routes::NoBody)?)
     }
 
     fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
-        Ok(Some(repeated(|| self.endpoint.get("/v1/cluster"))?))
+        Ok(Some(self.endpoint.retry::<routes::Cluster>(&routes::NoBody)?))
     }
 
     fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
@@ -55,7 +50,7 @@ impl RestoreTarget for Target {
             shards: configured.unwrap_or_else(|| shards.to_vec()),
             timeout_millis: WITHIN_MILLIS,
         };
-        repeated(|| self.endpoint.post::<IgnoredAny>("/v1/duties", &body))?;
+        self.endpoint.retry::<routes::ChangeDuties>(&body)?;
         Ok(self.cluster_report()?.unwrap_or_default().bucket_shards)
     }
 
@@ -67,7 +62,7 @@ impl RestoreTarget for Target {
     }
 
     fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
-        let tails = repeated(|| self.endpoint.get::<StatusReport>("/v1/status"))?.growing.tails;
+        let tails = self.endpoint.retry::<routes::Status>(&routes::NoBody)?.growing.tails;
         Ok(tails.into_iter().filter(|tail| tail.shard == shard.0).map(|tail| tail.path).collect())
     }
 
@@ -80,20 +75,17 @@ impl RestoreTarget for Target {
         let paths = files.iter().map(|file| file.path.clone()).collect();
         let mut body = ChangeBody::new(shard.0, "register", paths, WITHIN_MILLIS);
         body.facts = files.iter().map(facts).collect();
-        Ok(repeated(|| self.endpoint.change(&body)).map(drop)?)
+        Ok(self.endpoint.retry::<routes::Change>(&body).map(drop)?)
     }
 
     fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
-        repeated(|| self.endpoint.post_patiently::<IgnoredAny>("/v1/restored", files))?;
+        self.endpoint.patient().retry::<routes::Restored>(files)?;
         Ok(true)
     }
 
     fn watchers(&self, shard: ShardId) -> Vec<u64> {
         let body = TrashListBody { shard: shard.0, after: None, skipped: Vec::new() };
-        self.endpoint
-            .post::<TrashListing>("/v1/trash/list", &body)
-            .map(|page| page.watched_by)
-            .unwrap_or_default()
+        self.endpoint.call::<routes::Trash>(&body).map(|page| page.watched_by).unwrap_or_default()
     }
 
     fn reopen_restored(
@@ -104,6 +96,6 @@ impl RestoreTarget for Target {
         root: Digest,
     ) -> Result<bool, NodeError> {
         let body = TailRestoreBody { shard: shard.0, path: path.to_owned(), bytes, root: root.to_string() };
-        Ok(repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &body))?.restored)
+        Ok(self.endpoint.retry::<routes::RestoreTail>(&body)?.restored)
     }
 }

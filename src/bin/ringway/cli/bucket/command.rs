@@ -8,13 +8,14 @@ use clap::{Args, Subcommand};
 use super::keep::{in_largest_unit, in_words, loss_by_keeping};
 use super::restore::{self, RestoreBucket, bucket_name};
 use crate::cli::client::args::{ReadArgs, WriteArgs};
-use crate::cli::client::endpoint::{again, cluster_client, read_client};
+use crate::cli::client::endpoint::{cluster_client, read_client};
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::moment::local_text;
 use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
-use crate::daemon::buckets::{BucketChange, BucketChanged, BucketList, BucketRow};
+use crate::daemon::buckets::{BucketChange, BucketChanged, BucketRow};
+use crate::daemon::routes;
 use crate::daemon::units::{self, DAY, Unit};
 
 /// Longest time that a bucket keeps its versions.
@@ -145,7 +146,7 @@ fn keep_text(seconds: Option<u64>) -> String {
 fn create(args: CreateBucket, output: Output) -> Result<(), Failure> {
     let endpoint = cluster_client(&args.node)?;
     let change = BucketChange { bucket: args.name, create: true, keep_seconds: None, quota_bytes: None };
-    let done: BucketChanged = again(|| endpoint.post_patiently("/v1/buckets", &change))?;
+    let done = endpoint.patient().retry::<routes::ChangeBucket>(&change)?;
     print(output, &done, |out| match done.changed {
         true => writeln!(out, "created bucket {} in shard {}", done.bucket, done.shard),
         false => writeln!(out, "bucket {} exists already, in shard {}", done.bucket, done.shard),
@@ -159,7 +160,7 @@ fn set(args: SetBucket, output: Output) -> Result<(), Failure> {
     }
     let send = |keep_seconds, quota_bytes| {
         let change = BucketChange { bucket: args.name.clone(), create: false, keep_seconds, quota_bytes };
-        again(|| endpoint.post_patiently::<BucketChanged>("/v1/buckets", &change))
+        endpoint.patient().retry::<routes::ChangeBucket>(&change)
     };
     let of_quota = args.quota.map(|quota| send(None, Some(quota))).transpose()?;
     let of_keep = args.keep.map(|Keep(seconds)| send(seconds, None)).transpose()?;
@@ -169,7 +170,7 @@ fn set(args: SetBucket, output: Output) -> Result<(), Failure> {
     };
     let done = of_quota.into_iter().chain(of_keep).reduce(join).expect("clap requires one of the two flags");
     print(output, &done, |out| write_settings(out, &args))?;
-    let listed = endpoint.get::<BucketList>("/v1/buckets").map(|all| all.buckets).unwrap_or_default();
+    let listed = endpoint.get::<routes::Buckets>().map(|all| all.buckets).unwrap_or_default();
     let Some(row) = listed.iter().find(|row| row.name == done.bucket) else { return Ok(()) };
     let used = row.bytes + row.upload_bytes;
     if args.quota.is_some_and(|quota| quota > 0 && used >= quota) {
@@ -202,7 +203,7 @@ fn write_settings(out: &mut dyn Write, args: &SetBucket) -> io::Result<()> {
 
 fn list(args: &ListBuckets, output: Output) -> Result<(), Failure> {
     let endpoint = read_client(&args.node)?;
-    let mut listed: BucketList = again(|| endpoint.get("/v1/buckets"))?;
+    let mut listed = endpoint.retry::<routes::Buckets>(&routes::NoBody)?;
     listed.buckets.retain(|row| args.name.as_ref().is_none_or(|name| *name == row.name));
     let is_whole = listed.silent_shards.is_empty();
     if let Some(name) = args.name.as_ref().filter(|_| listed.buckets.is_empty() && is_whole) {

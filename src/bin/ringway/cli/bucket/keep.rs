@@ -4,12 +4,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::admin::trash::TrashSelection;
 
-use crate::cli::client::endpoint::{Endpoint, again};
+use crate::cli::client::endpoint::Endpoint;
 use crate::cli::files::trash::trashed;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{bytes, count};
-use crate::daemon::StatusReport;
-use crate::daemon::buckets::BucketList;
+use crate::daemon::routes;
 
 /// Seconds within which a version's end counts as caused by the command. An answer takes time, and clocks differ.
 const SOON_SECONDS: u64 = 60;
@@ -34,12 +33,12 @@ pub(super) fn loss_by_keeping(
     bucket: &str,
     keep: Option<u64>,
 ) -> Result<Option<String>, Failure> {
-    let listed: BucketList = again(|| endpoint.get("/v1/buckets"))?;
+    let listed = endpoint.retry::<routes::Buckets>(&routes::NoBody)?;
     let Some(row) = listed.buckets.iter().find(|row| row.name == bucket) else {
         let unknown = format!("this may drop versions of bucket {bucket}, whose holders do not answer");
         return Ok((!listed.silent_shards.is_empty()).then_some(unknown));
     };
-    let of_nodes = endpoint.get::<StatusReport>("/v1/status")?.trash.keep_seconds;
+    let of_nodes = endpoint.get::<routes::Status>()?.trash.keep_seconds;
     let seconds = keep.unwrap_or(of_nodes);
     // The time of another node may be longer than that of this one, so only the bucket's own time is compared.
     if keep == row.keep_seconds || row.keep_seconds.is_some_and(|before| before <= seconds) {

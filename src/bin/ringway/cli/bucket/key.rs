@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 
 use super::restore::bucket_name;
 use crate::cli::client::args::{ReadArgs, WriteArgs};
-use crate::cli::client::endpoint::{Endpoint, again, cluster_client, read_client};
+use crate::cli::client::endpoint::{Endpoint, cluster_client, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, list as numbers, make_private, print, shell_word, shown};
-use crate::daemon::buckets::BucketList;
-use crate::daemon::keys::{KeyBody, KeyChanged, KeyList, KeyRow};
+use crate::daemon::keys::{KeyBody, KeyChanged, KeyRow};
+use crate::daemon::routes;
 
 /// Commands about access keys.
 #[derive(Subcommand, Debug)]
@@ -91,7 +91,7 @@ fn warn_of_absent(endpoint: &Endpoint, buckets: &[String]) {
     if buckets.is_empty() {
         return;
     }
-    let listed = endpoint.get::<BucketList>("/v1/buckets").ok();
+    let listed = endpoint.get::<routes::Buckets>().ok();
     let rows = listed.as_ref().map_or(&[][..], |listed| &listed.buckets);
     for name in buckets.iter().filter(|name| !rows.iter().any(|row| row.name == **name && !row.is_deleted)) {
         log::say(&match listed.as_ref().is_some_and(|listed| listed.silent_shards.is_empty()) {
@@ -126,7 +126,7 @@ fn remove(args: &RemoveKey, output: Output) -> Result<(), Failure> {
 
 fn list(args: &ListKeys, output: Output) -> Result<(), Failure> {
     let endpoint = read_client(&args.node)?;
-    let listed: KeyList = again(|| endpoint.get("/v1/keys"))?;
+    let listed = endpoint.retry::<routes::Keys>(&routes::NoBody)?;
     print(output, &listed, |out| {
         write_table(out, &listed.keys)?;
         listed.unconfirmed.iter().try_for_each(|node| {
@@ -136,7 +136,7 @@ fn list(args: &ListKeys, output: Output) -> Result<(), Failure> {
 }
 
 fn change(endpoint: &Endpoint, body: &KeyBody) -> Result<KeyChanged, Failure> {
-    again(|| endpoint.post_patiently("/v1/keys", body))
+    Ok(endpoint.patient().retry::<routes::ChangeKey>(body)?)
 }
 
 fn write_table(out: &mut dyn Write, keys: &[KeyRow]) -> io::Result<()> {

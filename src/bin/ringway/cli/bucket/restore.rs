@@ -12,13 +12,14 @@ use ringway::internal::buckets::{BucketVersion, SavedBucket, saved_bucket};
 use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Endpoint, again, cluster_client};
+use crate::cli::client::endpoint::{Endpoint, cluster_client};
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print, shown, write};
 use crate::cli::process::progress_bar::bar;
 use crate::cli::process::{log, moment};
 use crate::daemon::buckets::{FedPiece, Order, Phase, RestoreProgress, RestoreStep};
+use crate::daemon::routes;
 use crate::s3::{check_bucket, key_of};
 
 /// Bytes of paths and labels after which a request has enough keys of a backup.
@@ -227,7 +228,7 @@ impl Run<'_> {
     }
 
     fn send(&self, step: RestoreStep) -> Result<RestoreProgress, Failure> {
-        again(|| self.endpoint.post_patiently("/v1/buckets/restore", &step))
+        Ok(self.endpoint.patient().retry::<routes::RestoreBucket>(&step)?)
     }
 }
 

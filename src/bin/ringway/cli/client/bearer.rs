@@ -74,6 +74,7 @@ mod tests {
     use ringway::admin::access::{TokenError, token_right};
 
     use super::*;
+    use crate::daemon::ErrorBody;
 
     const NOW: u64 = 1_800_000_000;
     const YEAR: u64 = 365 * 86_400;
@@ -94,7 +95,7 @@ mod tests {
         let token = bearer.token(TokenRight::Change, NOW);
         let later = |time, proof: String| {
             let content =
-                serde_json::to_vec(&EndedBody { error: String::new(), time, proof }).expect("plain");
+                serde_json::to_vec(&EndedBody { refusal: ErrorBody::default(), time, proof }).expect("plain");
             bearer.later_time(&Refusal { token: &token, made_at: NOW, date: Some(time), content: &content })
         };
         let far = NOW + YEAR;

@@ -13,9 +13,10 @@ use parking_lot::Mutex;
 use ringway::admin::access::{Certificates, TokenRight};
 use ringway::admin::backup::NodeError;
 use ringway::status::{NodeStatus, ProblemKind};
+use ringway::{Error, ErrorKind};
 use rustls::crypto::ring;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+
+use serde_json::Value;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 use ureq::{Agent, RequestBuilder};
 
@@ -29,9 +30,8 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
 use crate::daemon::access::secret::read_public;
 use crate::daemon::clock::since_epoch;
-use crate::daemon::{
-    ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, local_address,
-};
+use crate::daemon::routes::{self, AnswerFormat, BodyFormat, Effect, NoBody, Right, Route};
+use crate::daemon::{self, Loaded, SegmentRow, SegmentRows, SegmentsQuery, StatusReport, local_address};
 
 /// Time to wait for the answer of a node that is alive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,24 +54,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Time for which a frozen node is not asked again. The further requests of a failing command then take no time.
 const FROZEN_TIME: Duration = Duration::from_secs(1);
 
-/// Routes with a body that change nothing.
-const QUESTIONS: [&str; 11] = [
-    "/v1/chunks",
-    "/v1/content",
-    "/v1/copies",
-    "/v1/cuts/wait",
-    "/v1/invite",
-    "/v1/scrub",
-    "/v1/sync",
-    "/v1/tail",
-    "/v1/trash/content",
-    "/v1/trash/list",
-    "/v1/view",
-];
-
-/// Answer without content.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Done {}
+/// Request of a route, without its types.
+#[derive(Clone)]
+struct Request {
+    /// Path and query.
+    target: String,
+    body: Option<String>,
+    /// Right of its token.
+    right: TokenRight,
+    is_change: bool,
+}
 
 /// Answer of any status.
 struct Reply {
@@ -86,7 +78,7 @@ struct Reply {
 pub(crate) struct RequestError {
     /// HTTP status of the answer. `None` if there was no answer.
     status: Option<u16>,
-    message: String,
+    error: Error,
     /// Whether the command has waited for the answer as long as it may.
     is_given_up: bool,
 }
@@ -131,17 +123,19 @@ impl From<RequestError> for Failure {
             Some(400) => Exit::Usage,
             Some(_) => Exit::Failed,
         };
-        Self::new(exit, error.message)
+        Self::from(error.error).with_exit(exit)
     }
 }
 
 impl From<RequestError> for NodeError {
     fn from(error: RequestError) -> Self {
+        let message = error.error.to_string();
         match error.status {
-            None => Self::Unreachable(error.message),
-            Some(401 | 403) => Self::Unauthorized(error.message),
-            Some(503) => Self::Unavailable(error.message),
-            Some(_) => Self::Refused(error.message),
+            None => Self::Unreachable(message),
+            Some(_) if error.error.kind() == ErrorKind::DiskFull => Self::DiskFull(message),
+            Some(401 | 403) => Self::Unauthorized(message),
+            Some(503) => Self::Unavailable(message),
+            Some(_) => Self::Refused(message),
         }
     }
 }
@@ -225,6 +219,11 @@ impl Endpoint {
         Self { timeout, ..self.clone() }
     }
 
+    /// Returns a client for requests that the node ends by itself as soon as its work stands still.
+    pub(crate) fn patient(&self) -> Self {
+        self.within(BODY_TIME)
+    }
+
     fn request<B>(
         &self,
         method: fn(&Agent, String) -> RequestBuilder<B>,
@@ -244,12 +243,12 @@ impl Endpoint {
 
     /// Sends a request with a new token. If that has ended by the node's clock, sends it once more. A node refuses a
     /// token before it does anything, so a change may be repeated too.
-    fn ask(&self, path: &str, body: Option<Vec<u8>>) -> Result<Reply, RequestError> {
-        let Some(bearer) = &self.bearer else { return self.exchange(path, body, None) };
-        let right = if body.is_some() { TokenRight::Change } else { TokenRight::Read };
+    fn ask(&self, request: &Request) -> Result<Reply, RequestError> {
+        let Some(bearer) = &self.bearer else { return self.exchange(request, None) };
+        let right = request.right;
         let made_at = since_epoch().as_secs();
         let token = bearer.token(right, made_at);
-        let reply = self.exchange(path, body.clone(), Some(token.clone()))?;
+        let reply = self.exchange(request, Some(token.clone()))?;
         if reply.status != 401 {
             return Ok(reply);
         }
@@ -259,21 +258,16 @@ impl Endpoint {
             date: reply.date,
             content: &reply.content,
         }) {
-            Ok(Some(time)) => self.exchange(path, body, Some(bearer.token(right, time))),
+            Ok(Some(time)) => self.exchange(request, Some(bearer.token(right, time))),
             Ok(None) => Ok(reply),
             Err(why) => Err(RequestError { status: Some(reply.status), ..self.failed(why) }),
         }
     }
 
     /// Sends a request, and returns its answer.
-    fn exchange(
-        &self,
-        path: &str,
-        body: Option<Vec<u8>>,
-        token: Option<String>,
-    ) -> Result<Reply, RequestError> {
+    fn exchange(&self, request: &Request, token: Option<String>) -> Result<Reply, RequestError> {
         let frozen = || self.frozen.lock();
-        let is_change = body.is_some() && !QUESTIONS.contains(&path);
+        let Request { target, body, is_change, .. } = request.clone();
         let doubt = if is_change { "; a change that was sent may still happen" } else { "" };
         let given_up = |why: String| RequestError { is_given_up: true, ..self.failed(why) };
         let silent = || {
@@ -288,14 +282,14 @@ impl Endpoint {
         self.check_plain()?;
         let asking = self.clone();
         let probing = self.clone();
-        let path = path.to_owned();
+
         let request = move || {
             let mut answer = match body {
-                None => asking.request(Agent::get, &path, token.as_deref()).call(),
+                None => asking.request(Agent::get, &target, token.as_deref()).call(),
                 Some(body) => asking
-                    .request(Agent::post, &path, token.as_deref())
+                    .request(Agent::post, &target, token.as_deref())
                     .content_type("application/json")
-                    .send(&body[..]),
+                    .send(body.as_bytes()),
             }?;
             // A buffer that grows would be copied, and would get new pages from the kernel each time.
             let announced = answer.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX);
@@ -323,7 +317,7 @@ impl Endpoint {
         if !self.needs_permission.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let status = self.probe_at("/livez").map_err(|error| self.unreachable(&error))?;
+        let status = self.probe_at(routes::Liveness::PATH).map_err(|error| self.unreachable(&error))?;
         let why = match status {
             400 => "this address speaks TLS, so nothing was sent; give --authority-file",
             // A port with TLS may turn a client away like this too.
@@ -337,28 +331,29 @@ impl Endpoint {
     }
 
     /// Returns the content of a successful answer.
-    fn content(&self, path: &str, body: Option<Vec<u8>>) -> Result<Vec<u8>, RequestError> {
-        match self.ask(path, body)? {
+    fn content<R: Route>(&self, body: &R::Body) -> Result<Vec<u8>, RequestError> {
+        let (target, body) = R::request(body.encode().map_err(|error| self.failed(error))?);
+        let right = if R::RIGHT == Right::Full { TokenRight::Change } else { TokenRight::Read };
+        match self.ask(&Request { target, body, right, is_change: R::EFFECT != Effect::Question })? {
             Reply { status: 200, content, .. } => Ok(content),
             Reply { status, content, .. } => {
-                let ErrorBody { error } = self.document(status, &content)?;
-                Err(RequestError { status: Some(status), message: error, is_given_up: false })
+                let refusal = daemon::Refusal::decode(status, &content)
+                    .map_err(|error| self.foreign(status, &error))?;
+                Err(RequestError { status: Some(status), error: refusal.error, is_given_up: false })
             }
         }
     }
 
-    fn document<T: DeserializeOwned>(&self, status: u16, content: &[u8]) -> Result<T, RequestError> {
-        let other = |error| {
-            format!(
-                "the answer (HTTP {status}) is not that of an admin endpoint of version 0.1.19 or later: {error}"
-            )
-        };
-        serde_json::from_slice(content).map_err(|error| self.failed(other(error)))
+    /// Returns the error of an answer that cannot be read.
+    fn foreign(&self, status: u16, error: &serde_json::Error) -> RequestError {
+        self.failed(format!(
+            "the answer (HTTP {status}) is not that of an admin endpoint of version 0.1.19 or later: {error}"
+        ))
     }
 
     /// Returns the status of the answer to a request that needs no token, and that the node's cores have to answer.
     fn probe(&self) -> Result<u16, ureq::Error> {
-        self.probe_at("/readyz")
+        self.probe_at(routes::Readiness::PATH)
     }
 
     /// Returns the status of the answer to a request without a token.
@@ -388,48 +383,38 @@ impl Endpoint {
     /// Returns the error of a request without an answer.
     fn failed(&self, why: impl std::fmt::Display) -> RequestError {
         let message = format!("{}: {why}", self.address.trim_start_matches("http://"));
-        RequestError { status: None, message, is_given_up: false }
+        RequestError { status: None, error: Error::new(ErrorKind::Unavailable, message), is_given_up: false }
     }
 
-    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
-        self.document(200, &self.content(path, None)?)
+    /// Sends a request once, and returns its answer.
+    pub(crate) fn call<R: Route>(&self, body: &R::Body) -> Result<R::Answer, RequestError> {
+        R::Answer::decode(self.content::<R>(body)?).map_err(|error| self.foreign(200, &error))
     }
 
-    pub(crate) fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<T, RequestError> {
-        self.document(200, &self.post_for_bytes(path, body)?)
+    /// Calls a route that takes no body.
+    pub(crate) fn get<R: Route<Body = NoBody>>(&self) -> Result<R::Answer, RequestError> {
+        self.call::<R>(&NoBody)
     }
 
-    /// Sends a request that the node ends by itself as soon as its work stands still.
-    pub(crate) fn post_patiently<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<T, RequestError> {
-        self.within(BODY_TIME).post(path, body)
+    /// Calls a route, and retries after a passing failure.
+    pub(crate) fn retry<R: Route>(&self, body: &R::Body) -> Result<R::Answer, RequestError> {
+        const { assert!(!matches!(R::EFFECT, Effect::Once), "this route may not be repeated") };
+        repeated(|| self.call::<R>(body))
     }
 
-    /// Sends a request whose answer is no document.
-    pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, RequestError> {
-        self.content(path, Some(serde_json::to_vec(body).map_err(|error| self.failed(error))?))
-    }
-
-    /// Returns an answer that is plain text.
-    pub(crate) fn text(&self, path: &str) -> Result<String, RequestError> {
-        Ok(String::from_utf8_lossy(&self.content(path, None)?).into_owned())
+    /// Returns the document of a route as the node has sent it, with the fields of any version.
+    pub(crate) fn document<R: Route<Body = NoBody>>(&self) -> Result<Value, RequestError> {
+        serde_json::from_slice(&self.content::<R>(&NoBody)?).map_err(|error| self.foreign(200, &error))
     }
 
     /// Returns the status of the node.
     pub(crate) fn status(&self) -> Result<NodeStatus, RequestError> {
-        self.get("/v1/status")
+        Ok(self.get::<routes::Status>()?.status)
     }
 
     /// Returns the shards that the node has open, or cannot open.
     pub(crate) fn shards(&self) -> Result<Vec<u32>, RequestError> {
-        let StatusReport { status, problems, .. } = self.get("/v1/status")?;
+        let StatusReport { status, problems, .. } = self.get::<routes::Status>()?;
         let unopened = problems.iter().filter(|problem| problem.kind == ProblemKind::ShardUnopened);
         let open = status.shards.iter().map(|shard| shard.shard);
         let shards: BTreeSet<u32> = open.chain(unopened.filter_map(|problem| problem.shard)).collect();
@@ -443,13 +428,12 @@ impl Endpoint {
         after: Option<&str>,
         limit: usize,
     ) -> Result<SegmentRows, RequestError> {
-        let from = after.map(|path| format!("&after={}", escape(path))).unwrap_or_default();
-        self.get(&format!("/v1/segments?shard={shard}&limit={limit}{from}"))
-    }
-
-    /// Commits a batch.
-    pub(crate) fn change(&self, body: &ChangeBody) -> Result<ChangeReport, RequestError> {
-        self.post("/v1/change", body)
+        self.call::<routes::Segments>(&SegmentsQuery {
+            shard,
+            after: after.map(str::to_owned),
+            limit,
+            stale: false,
+        })
     }
 }
 
@@ -501,13 +485,6 @@ fn is_refused(error: &ureq::Error) -> bool {
     matches!(error, ureq::Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-fn escape(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
-    text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
 /// Returns the certificates of an authority's file.
 fn roots(path: &Path) -> Result<RootCerts, Failure> {
     let found = Certificates::decode(&read_public(path)?);
@@ -555,11 +532,6 @@ pub(crate) fn each_segment<E>(
             return Ok(());
         }
     }
-}
-
-/// Repeats a request like `repeated`, and fails the command with its last error.
-pub(crate) fn again<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<T, Failure> {
-    repeated(request).map_err(Failure::from)
 }
 
 /// Repeats a request that failed for a passing reason.

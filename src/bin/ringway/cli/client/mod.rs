@@ -1,7 +1,8 @@
 //! Requests to the admin endpoint of a running node.
 //!
-//! `args` and `address` name the node, and `choice` picks one of a list. `endpoint` is the client, whose requests
-//! `silence` ends if the node is frozen or the command's time limit has passed. `bearer` gives each request its token.
+//! `args` and `address` name the node, and `choice` picks one of a list. `endpoint` is the client. It takes the path,
+//! the types and the right of each request from the table `daemon::routes`. `silence` ends a request if the node is
+//! frozen or the command's time limit has passed. `bearer` gives each request its token.
 
 pub(super) mod address;
 pub(super) mod args;

@@ -1,7 +1,7 @@
 //! `ringway cluster` and its subcommands.
 
 use clap::{Args, Subcommand};
-use ringway::status::{ClusterReport, Severity};
+use ringway::status::Severity;
 
 use super::duties::{HandOver, Lease, Plan, hand_over, lease, plan};
 use super::growing::{self, AcceptLoss, RemoveGrowing};
@@ -14,6 +14,7 @@ use crate::cli::client::args::ReadArgs;
 use crate::cli::client::endpoint::{cluster_client, write_client};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::Output;
+use crate::daemon::routes;
 
 /// `ringway cluster`.
 #[derive(Args, Debug)]
@@ -105,7 +106,7 @@ pub(crate) fn run(args: Cluster, output: Output) -> Result<(), Failure> {
         }
         Some(ClusterCommand::RemoveDead(Removal { admin, accept_loss, consent })) => {
             let endpoint = cluster_client(&admin)?;
-            let report: ClusterReport = endpoint.get("/v1/cluster")?;
+            let report = endpoint.get::<routes::Cluster>()?;
             let dead: Vec<u64> = report.in_state("dead").map(|member| member.node).collect();
             consent.ask(|| Ok(loss_by_removal(&dead, accept_loss)))?;
             remove(&endpoint, &dead, accept_loss, output)

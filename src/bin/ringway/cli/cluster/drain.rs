@@ -11,13 +11,13 @@ use serde::Serialize;
 use super::obstacles::{lost_majorities, moving_clients, remaining_work};
 use super::removal::write_losses;
 use crate::cli::client::args::{LIMIT_MIN, WriteArgs};
-use crate::cli::client::endpoint::{Done, Endpoint, write_client};
+use crate::cli::client::endpoint::{Endpoint, write_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
 use crate::cli::process::{limit, log};
 use crate::daemon::overview::Overview;
 use crate::daemon::units::{DAY, Unit};
-use crate::daemon::{CopiesBody, DutyBody, RemovalReport, StatusReport, TransferBody};
+use crate::daemon::{CopiesBody, DutyBody, StatusReport, TransferBody, routes};
 use crate::s3::figures::UploadStatus;
 
 /// Time for a change of the plan to be committed.
@@ -131,10 +131,10 @@ impl Draining<'_> {
 
     /// Names the engines of this node that no standby can take over.
     fn warn_of_engines(&self) -> Result<(), Failure> {
-        let report: StatusReport = self.endpoint.get("/v1/status")?;
+        let report = self.endpoint.get::<routes::Status>()?;
         let runs = |shard| report.cuts.iter().any(|cuts| cuts.shard == shard && cuts.engine_runs);
         if report.cuts.iter().any(|cuts| cuts.engine_runs) {
-            let Overview { engines, .. } = self.endpoint.get("/v1/overview")?;
+            let Overview { engines, .. } = self.endpoint.get::<routes::Overview>()?;
             for engine in engines.iter().filter(|one| runs(one.shard) && one.standbys.is_empty()) {
                 log::say(&format!(
                     "warning: no standby waits for the engine of shard {}, so it stops until `ringway drain --undo`",
@@ -152,12 +152,12 @@ impl Draining<'_> {
         let drained = Some(is_drained);
         let timeout_millis = COMMIT_MILLIS;
         let body = DutyBody::Plan { node, duty: None, priority: None, drained, zone: None, timeout_millis };
-        match self.endpoint.post_patiently::<Done>("/v1/duties", &body) {
+        match self.endpoint.patient().call::<routes::ChangeDuties>(&body) {
             Err(error) if error.is_conflict() => return Ok(()),
             done => done?,
         };
         // Of two nodes that are drained at once, the later one then sees the other.
-        while is_drained && !has_applied_plan(&self.endpoint.get("/v1/cluster")?) {
+        while is_drained && !has_applied_plan(&self.endpoint.get::<routes::Cluster>()?) {
             self.wait("the node has not applied its plan", true)?;
         }
         Ok(())
@@ -184,7 +184,7 @@ impl Draining<'_> {
                 voters.sort_by_key(|node| state(*node).map(|one| (one.version.is_none(), one.is_drained)));
                 for to in voters {
                     let body = TransferBody { group: group.group, to };
-                    refusal = self.endpoint.post::<Done>("/v1/transfer-leader", &body).err();
+                    refusal = self.endpoint.call::<routes::TransferLeader>(&body).err();
                     if refusal.is_none() {
                         self.done.transferred += 1;
                         break;
@@ -201,7 +201,7 @@ impl Draining<'_> {
         let endpoint = self.endpoint.within(COPIES_ANSWER_TIME);
         let body = CopiesBody { timeout_millis: 0, closed_files: true };
         loop {
-            let hindrance = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
+            let hindrance = match endpoint.call::<routes::Copies>(&body) {
                 Ok(_) => None,
                 Err(error) if error.is_hindered() => Some(Failure::from(error).message),
                 Err(error) => return Err(error.into()),
@@ -217,7 +217,7 @@ impl Draining<'_> {
         let accepts = self.args.accept_loss;
         let body = CopiesBody { timeout_millis: if accepts { 0 } else { 1000 }, closed_files: false };
         loop {
-            let why = match endpoint.post::<RemovalReport>("/v1/copies", &body)?.copies {
+            let why = match endpoint.call::<routes::Copies>(&body)?.copies {
                 Some(report) if !report.is_safe() && !accepts => report.to_string(),
                 report => {
                     self.done.copies.extend(report);
@@ -229,7 +229,7 @@ impl Draining<'_> {
     }
 
     fn look(&self) -> Result<(StatusReport, ClusterReport), Failure> {
-        Ok((self.endpoint.get("/v1/status")?, self.endpoint.get("/v1/cluster")?))
+        Ok((self.endpoint.get::<routes::Status>()?, self.endpoint.get::<routes::Cluster>()?))
     }
 
     /// Returns a loss that the operator does not accept.

@@ -1,14 +1,13 @@
 //! `ringway cluster plan`, `lease` and `hand-over`, and `ringway transfer-leader`: which node does which work.
 
 use clap::{Args, ValueEnum};
-use ringway::status::ClusterReport;
 
 use crate::cli::client::args::{WriteArgs, value_word};
-use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, cluster_client};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Endpoint, cluster_client};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::units::Unit;
-use crate::daemon::{DutyBody, TransferBody};
+use crate::daemon::{DutyBody, Empty, TransferBody, routes};
 
 /// `ringway transfer-leader`.
 #[derive(Args, Debug)]
@@ -125,12 +124,12 @@ pub(crate) enum ModeName {
 
 pub(crate) fn transfer_leader(args: &TransferLeader, output: Output) -> Result<(), Failure> {
     let body = TransferBody { group: args.group, to: args.to };
-    let done: Done = cluster_client(&args.node)?.post("/v1/transfer-leader", &body)?;
+    let done = cluster_client(&args.node)?.call::<routes::TransferLeader>(&body)?;
     print(output, &done, |out| writeln!(out, "node {} leads group {}", args.to, args.group))
 }
 
-fn post(endpoint: &Endpoint, body: &DutyBody) -> Result<Done, Failure> {
-    Ok(endpoint.post("/v1/duties", body)?)
+fn post(endpoint: &Endpoint, body: &DutyBody) -> Result<Empty, Failure> {
+    Ok(endpoint.call::<routes::ChangeDuties>(body)?)
 }
 
 pub(super) fn plan(args: Plan, output: Output) -> Result<(), Failure> {
@@ -179,7 +178,7 @@ pub(super) fn hand_over(args: &HandOver, output: Output) -> Result<(), Failure> 
     let of = args.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
     let done = post(&endpoint, &body)?;
     let holder = args.to.or_else(|| {
-        let report: ClusterReport = endpoint.get("/v1/cluster").ok()?;
+        let report = endpoint.get::<routes::Cluster>().ok()?;
         let mut all = report.leases.iter().chain(&report.shard_leases);
         all.find(|one| one.lease == lease && one.shard == args.shard)?.holder
     });

@@ -3,11 +3,11 @@
 use clap::Args;
 
 use crate::cli::client::args::{OfShard, WriteArgs};
-use crate::cli::client::endpoint::{Done, Endpoint, cluster_client, write_client};
+use crate::cli::client::endpoint::{Endpoint, cluster_client, write_client};
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::TailPathBody;
+use crate::daemon::{TailPathBody, routes};
 
 /// `ringway cluster accept-loss`.
 #[derive(Args, Debug)]
@@ -39,7 +39,7 @@ pub(super) fn accept_loss(args: AcceptLoss, output: Output) -> Result<(), Failur
     let endpoint = write_client(&args.node)?;
     let body = TailPathBody { shard: args.shard.id, path: args.path };
     ask(args.consent, &endpoint, &body, "this may lose acknowledged appends of")?;
-    let _: Done = endpoint.post("/v1/tail-loss", &body)?;
+    endpoint.call::<routes::AcceptTailLoss>(&body)?;
     print(output, &body, |out| {
         writeln!(
             out,
@@ -53,7 +53,7 @@ pub(super) fn remove_growing(args: RemoveGrowing, output: Output) -> Result<(), 
     let endpoint = cluster_client(&args.node)?;
     let body = TailPathBody { shard: args.shard.id, path: args.path };
     ask(args.consent, &endpoint, &body, "this removes all appends of")?;
-    let _: Done = endpoint.post("/v1/tail-remove", &body)?;
+    endpoint.call::<routes::RemoveTail>(&body)?;
     print(output, &body, |out| writeln!(out, "removed {}", name(&body)))
 }
 

@@ -5,18 +5,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use ringway::status::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
+use ringway::status::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus};
 use serde::Serialize;
 
 use super::removal::{loss_by_removal, remove_member, write_losses};
 use crate::cli::client::args::{ReadArgs, WriteArgs};
-use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, cluster_client, read_client};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Endpoint, cluster_client, read_client};
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::units::Unit;
-use crate::daemon::{Address, LevelBody, LevelReport, MemberBody, MemberRole, MembersReport};
+use crate::daemon::{Address, Empty, LevelBody, MemberBody, MemberRole, routes};
 
 /// Interval between two checks of a committed change.
 const LOOK: Duration = Duration::from_millis(100);
@@ -147,7 +147,7 @@ fn remove(args: &MemberRemoval, output: Output) -> Result<(), Failure> {
     let MemberRemoval { change, accept_loss, strict, consent } = args;
     let node = change.node;
     let endpoint = cluster_client(&change.admin)?;
-    let before: MembersReport = endpoint.get("/v1/members")?;
+    let before = endpoint.get::<routes::Members>()?;
     let removed = before.members.iter().any(|member| member.node == node);
     if !removed && *strict {
         return Err(Failure::failed(format!("node {node} is not a member")));
@@ -177,10 +177,9 @@ fn perform_and_tell(
     output: Output,
 ) -> Result<(), Failure> {
     let endpoint = cluster_client(&change.admin)?;
-    let done: Done =
-        endpoint.post("/v1/members", &body(limit::millis(Duration::from_millis(COMMIT_MILLIS))))?;
+    endpoint.call::<routes::ChangeMembers>(&body(limit::millis(Duration::from_millis(COMMIT_MILLIS))))?;
     wait_for_groups(&endpoint, change, target)?;
-    print(output, &done, |out| told_change(out, change, target))
+    print(output, &Empty {}, |out| told_change(out, change, target))
 }
 
 /// Waits until all groups have applied a committed change.
@@ -222,7 +221,7 @@ fn left_to_do(endpoint: &Endpoint, status: &NodeStatus, node: u64, target: Targe
         return None;
     }
     // With a number of copies, a voter has a vote in some of the groups only.
-    let placement = endpoint.get::<PlacementReport>("/v1/placement").ok();
+    let placement = endpoint.get::<routes::Placement>().ok();
     if target == Target::Voter && placement.is_some_and(|placement| placement.copies.is_some()) {
         let has_joined = |member: &MemberStatus| member.node == node && member.role == "voter";
         let is_done = status.members.iter().any(has_joined);
@@ -250,7 +249,7 @@ fn left(status: &NodeStatus, node: u64, target: Target) -> Option<String> {
 }
 
 fn list(args: &ReadArgs, output: Output) -> Result<(), Failure> {
-    let all: MembersReport = read_client(args)?.get("/v1/members")?;
+    let all = read_client(args)?.get::<routes::Members>()?;
     print(output, &all, |out| {
         all.members.iter().try_for_each(|member| write_member(out, member, &all.heard))?;
         if all.level.level < all.level.supported {
@@ -262,7 +261,7 @@ fn list(args: &ReadArgs, output: Output) -> Result<(), Failure> {
 
 fn raise_level(args: &WriteArgs, output: Output) -> Result<(), Failure> {
     let body = LevelBody { timeout_millis: COMMIT_MILLIS };
-    let raised: LevelReport = cluster_client(args)?.post("/v1/level", &body)?;
+    let raised = cluster_client(args)?.call::<routes::RaiseLevel>(&body)?;
     print(output, &raised, |out| writeln!(out, "the cluster has level {}", raised.level))
 }
 

@@ -12,7 +12,7 @@ use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print};
 use crate::daemon::units::Unit;
-use crate::daemon::{PinBody, PlacementBody};
+use crate::daemon::{PinBody, PlacementBody, routes};
 
 /// `ringway cluster replicas`.
 #[derive(Args, Debug)]
@@ -81,9 +81,9 @@ pub(super) fn replicas(args: &Replicas, output: Output) -> Result<(), Failure> {
     };
     let endpoint = cluster_client(&args.admin)?;
     if let Some(copies) = body.copies.filter(|copies| *copies > 0 && !args.dry_run) {
-        args.consent.ask(|| Ok(loss_by_lowering(&endpoint.get("/v1/placement")?, copies)))?;
+        args.consent.ask(|| Ok(loss_by_lowering(&endpoint.get::<routes::Placement>()?, copies)))?;
     }
-    let report: PlacementReport = endpoint.post("/v1/placement", &body)?;
+    let report = endpoint.call::<routes::ChangePlacement>(&body)?;
     if let Ok(status) = endpoint.status() {
         warn_of_few_nodes(body.copies, status.members.len());
     }
@@ -114,7 +114,7 @@ fn loss_by_lowering(present: &PlacementReport, copies: u32) -> Option<String> {
 pub(super) fn pin(args: &Pin, pinned: bool, output: Output) -> Result<(), Failure> {
     let body = PinBody { shard: args.shard, node: args.node, pinned, timeout_millis: COMMIT_MILLIS };
     let endpoint = cluster_client(&args.admin)?;
-    let report: PlacementReport = endpoint.post("/v1/pin", &body)?;
+    let report = endpoint.call::<routes::Pin>(&body)?;
     print(output, &report, |out| {
         write_rules(out, &report)?;
         report.shards.iter().filter(|one| one.shard == args.shard).try_for_each(|one| write_shard(out, one))
@@ -123,7 +123,7 @@ pub(super) fn pin(args: &Pin, pinned: bool, output: Output) -> Result<(), Failur
 
 /// Shows the nodes that hold each shard.
 pub(super) fn shards(args: &ReadArgs, output: Output) -> Result<(), Failure> {
-    let report: PlacementReport = read_client(args)?.get("/v1/placement")?;
+    let report = read_client(args)?.get::<routes::Placement>()?;
     print(output, &report, |out| {
         write_rules(out, &report)?;
         report.shards.iter().try_for_each(|shard| write_shard(out, shard))

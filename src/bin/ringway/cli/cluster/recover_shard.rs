@@ -10,7 +10,7 @@ use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::cluster_client;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print};
-use crate::daemon::RecoveryBody;
+use crate::daemon::{RecoveryBody, routes};
 
 /// Time for the recovery.
 const RECOVERY_MILLIS: u64 = 60_000;
@@ -39,7 +39,7 @@ pub(super) fn run(args: &RecoverShard, output: Output) -> Result<(), Failure> {
     let RecoverShard { shard, accept_loss, yes, .. } = *args;
     let body = RecoveryBody { shard, confirmed: yes, accept_loss, timeout_millis: RECOVERY_MILLIS };
     let endpoint = cluster_client(&args.admin)?.within(Duration::from_millis(RECOVERY_MILLIS) + ANSWER_TIME);
-    let report: ShardRecovery = endpoint.post("/v1/recover", &body)?;
+    let report = endpoint.call::<routes::Recover>(&body)?;
     print(output, &report, |out| write_report(out, &report))
 }
 

@@ -13,7 +13,7 @@ use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, list, print};
 use crate::cli::process::{limit, log};
-use crate::daemon::{MemberBody, RemovalReport};
+use crate::daemon::{MemberBody, routes};
 
 /// Time after which the node says what it waits for.
 const WAIT_MILLIS: u64 = 2_000;
@@ -69,7 +69,7 @@ pub(super) fn remove_member(
         let timeout_millis = limited(COMMIT_MILLIS);
         let wait_millis = Some(limited(WAIT_MILLIS));
         let body = MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis };
-        match endpoint.post::<RemovalReport>("/v1/members", &body) {
+        match endpoint.call::<routes::ChangeMembers>(&body) {
             Err(error) if error.is_locked() => {
                 // A node that falls silent during the wait is not taken for dead: its files were needed a moment ago.
                 expect_answer = true;

@@ -14,6 +14,7 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, print};
 use crate::daemon::overview::{Cause, Finding, Grade, NodeRow, Overview, Verdict, VerdictWord, age, numbers};
+use crate::daemon::routes;
 
 /// Interval between two looks with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,9 +59,9 @@ pub(crate) fn label(severity: Severity) -> &'static str {
 /// Prints the verdict. Fails if it has at least this severity, and without one unless the cluster is healthy.
 pub(super) fn check(node: &ReadArgs, output: Output, least: Option<Severity>) -> Result<(), Failure> {
     let endpoint = read_client(node)?;
-    let VerdictWord { state, severity } = match endpoint.get::<Overview>("/v1/overview") {
+    let VerdictWord { state, severity } = match endpoint.get::<routes::Overview>() {
         Err(error) if error.is_unauthorized() && !endpoint.has_token() => {
-            let verdict: VerdictWord = endpoint.get("/v1/verdict")?;
+            let verdict = endpoint.get::<routes::Verdict>()?;
             print(output, &WithoutToken { verdict }, |out| {
                 writeln!(out, "{}: the details need --secret-file", headline(verdict))
             })?;
@@ -118,9 +119,9 @@ pub(super) fn table(node: &ReadArgs, output: Output, watch: bool) -> Result<(), 
         let endpoint = read_client(node)?;
         let printed = match output {
             Output::Json => {
-                endpoint.get("/v1/cluster").map(|report: ClusterReport| print(output, &report, |_| Ok(())))
+                endpoint.get::<routes::Cluster>().map(|report| print(output, &report, |_| Ok(())))
             }
-            Output::Text => endpoint.get::<Overview>("/v1/overview").map(|overview| {
+            Output::Text => endpoint.get::<routes::Overview>().map(|overview| {
                 print(output, &overview, |out| {
                     if clears {
                         out.write_all(CLEAR.as_bytes())?;

@@ -11,7 +11,7 @@ use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::limit;
 use crate::cli::process::output::{Output, count, print};
-use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow};
+use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow, routes};
 
 /// When a change counts as done.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -97,7 +97,7 @@ pub(crate) struct Compact {
 pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
     let kind = if args.update { "update" } else { "register" };
     let body = registration(args.shard, kind, &args.paths, args.within, args.durability);
-    let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/change", &body)?;
+    let report = write_client(&args.node)?.patient().call::<routes::Change>(&body)?;
     print(output, &report, |out| {
         let ChangeReport { index, landed, replicas, .. } = report;
         let files = count(args.paths.len() as u64, "file");
@@ -138,7 +138,7 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
     args.consent.ask(|| loss_by_deletion(&endpoint, args.shard, &args.paths, args.strict))?;
     let mut body = ChangeBody::new(args.shard.id, "delete", args.paths.clone(), args.within.millis());
     (body.reason, body.strict) = (args.reason.clone(), args.strict);
-    let report: ChangeReport = endpoint.post_patiently("/v1/change", &body)?;
+    let report = endpoint.patient().call::<routes::Change>(&body)?;
     print(output, &report, |out| {
         let deleted = count((args.paths.len() - report.absent.len()) as u64, "path");
         writeln!(out, "deleted {deleted} (log entry {})", report.index)?;
@@ -205,12 +205,12 @@ pub(crate) fn compact(args: &Compact, output: Output) -> Result<(), Failure> {
     if args.paths.is_empty() {
         args.consent.ask(|| loss_by_deletion(&endpoint, args.shard, &args.source, false))?;
     }
-    let mut report: ChangeReport = endpoint.post_patiently("/v1/compact", &body)?;
+    let mut report = endpoint.patient().call::<routes::Compact>(&body)?;
     // A node of 0.1.19 answers at the commit. It waits for the copies when the files are registered again.
     let is_alone = report.landed == 1 && report.replicas > 1 && !args.paths.is_empty();
     if is_alone && args.durability != Durability::Committed {
         let again = registration(args.shard, "register", &args.paths, args.within, args.durability);
-        report = ChangeReport { index: report.index, ..endpoint.post_patiently("/v1/change", &again)? };
+        report = ChangeReport { index: report.index, ..endpoint.patient().call::<routes::Change>(&again)? };
     }
     print(output, &report, |out| {
         let new = args.paths.len() as u64;

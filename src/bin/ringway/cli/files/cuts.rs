@@ -10,6 +10,7 @@ use crate::cli::client::endpoint::{ANSWER_TIME, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::cuts::requests::{ShardCuts, WaitBody, WaitReport};
+use crate::daemon::routes;
 
 /// `ringway cuts`.
 #[derive(Subcommand, Debug)]
@@ -42,7 +43,7 @@ pub(crate) fn run(Wait { of, paths }: &Wait, output: Output) -> Result<(), Failu
 pub(crate) fn wait(of: &WatchedShard, paths: &[String]) -> Result<WaitReport, Failure> {
     let body = WaitBody { shard: of.shard.id, timeout_millis: of.within.millis(), paths: paths.to_vec() };
     let endpoint = write_client_within(&of.node, Duration::from_millis(body.timeout_millis) + ANSWER_TIME)?;
-    Ok(endpoint.post("/v1/cuts/wait", &body)?)
+    Ok(endpoint.call::<routes::WaitForCut>(&body)?)
 }
 
 /// Writes the state of a shard's cuts, if it has any.

@@ -13,6 +13,7 @@ use crate::cli::client::endpoint::write_client_within;
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
+use crate::daemon::routes;
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport};
 
 /// Time to wait for an answer, in addition to the time limit of the request.
@@ -63,7 +64,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
     let endpoint = write_client_within(&of.node, of.within.timeout + ANSWER_TIME)?;
     let post = |action, list_id| -> Result<DeletionsReport, Failure> {
         let body = DeletionsBody { shard, action, timeout_millis: of.within.millis(), cut: *cut, list_id };
-        Ok(endpoint.post("/v1/deletions", &body)?)
+        Ok(endpoint.call::<routes::Deletions>(&body)?)
     };
     // A node lists nothing for a cut that it does not keep.
     let listed = || match post(DeletionsAction::List, None)? {

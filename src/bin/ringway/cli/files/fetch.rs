@@ -11,10 +11,10 @@ use ringway::admin::repair::SegmentChunks;
 use super::stale::{AllowStale, warn_of_stale};
 use super::target::Target;
 use crate::cli::client::args::{OfShard, WriteArgs};
-use crate::cli::client::endpoint::{Endpoint, again, cluster_client};
+use crate::cli::client::endpoint::{Endpoint, cluster_client, repeated};
 use crate::cli::process::exit::{Exit, Failure, at};
 use crate::daemon::units::Unit;
-use crate::daemon::{ChunksBody, ChunksReport, ContentBody};
+use crate::daemon::{ChunksBody, ChunksReport, ContentBody, routes};
 
 /// Number of attempts at a chunk that arrives damaged.
 const CHUNK_ATTEMPTS: u32 = 5;
@@ -103,8 +103,9 @@ pub(super) fn compare_segment(
 impl<'a> Version<'a> {
     /// Returns the version that a path has now, with the verified digests of its chunks.
     fn of(endpoint: &'a Endpoint, shard: u32, path: &str, stale: AllowStale) -> Result<Self, Failure> {
-        let ask = |stale| endpoint.post("/v1/chunks", &ChunksBody { shard, path: path.to_owned(), stale });
-        let report: ChunksReport = again(|| stale.ask(ask))?;
+        let ask =
+            |stale| endpoint.call::<routes::Chunks>(&ChunksBody { shard, path: path.to_owned(), stale });
+        let report: ChunksReport = repeated(|| stale.ask(ask))?;
         let chunks = read(&report).ok_or_else(|| damaged("the list of chunks"))?;
         Ok(Self { endpoint, shard, chunks, is_current: report.current })
     }
@@ -146,7 +147,7 @@ impl<'a> Version<'a> {
         let segment = self.chunks.id().to_string();
         let body = ContentBody { shard: self.shard, segment, chunk, view: None, further: Vec::new() };
         for _ in 0..CHUNK_ATTEMPTS {
-            let content = again(|| self.endpoint.post_for_bytes("/v1/content", &body))?;
+            let content = self.endpoint.retry::<routes::Content>(&body)?.bytes;
             if self.chunks.is_chunk(chunk, &content) {
                 return Ok(content);
             }

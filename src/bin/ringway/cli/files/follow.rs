@@ -23,7 +23,7 @@ use crate::cli::client::endpoint::cluster_client;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::bytes as size;
-use crate::daemon::{TailBody, TailHead};
+use crate::daemon::{TailBody, routes};
 
 /// Time for which the node waits for bytes.
 const WAIT: Duration = Duration::from_secs(2);
@@ -93,10 +93,10 @@ pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
             let place = Some(copy.place.to_string());
             let reader = args.reader.clone();
             let body = TailBody { shard, path: args.path.clone(), place, reader, wait_millis, stale };
-            Ok((endpoint.post_for_bytes("/v1/tail", &body)?, stale))
+            Ok((endpoint.call::<routes::Tail>(&body)?, stale))
         };
         let asked = Instant::now();
-        let (answer, is_stale) = match args.stale.ask(ask) {
+        let (routes::TailPiece { head, bytes }, is_stale) = match args.stale.ask(ask) {
             Ok(answer) => answer,
             Err(error) if error.is_passing() && attempts < args.attempts => {
                 thread::sleep(PAUSE);
@@ -110,7 +110,6 @@ pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
             Err(error) => return Err(Failure::from(error).at(&args.path)),
         };
         attempts = 0;
-        let (head, bytes) = read(&answer).ok_or_else(|| Failure::failed("the answer is none".to_owned()))?;
         let place: TailPlace =
             head.place.parse().map_err(|_| Failure::failed("the answer has no place".to_owned()))?;
         // A reader may start before the writer, so an absent file is no failure.
@@ -126,7 +125,7 @@ pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
             log::say(&format!("ringway: the bytes after {place} were replaced; the copy goes on from there"));
             copy.truncate(place)?;
         } else {
-            copy.append(bytes, place)?;
+            copy.append(&bytes, place)?;
         }
         if !head.end {
             continue;
@@ -142,11 +141,6 @@ pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
         }
         return Ok(());
     }
-}
-
-pub(crate) fn read(answer: &[u8]) -> Option<(TailHead, &[u8])> {
-    let end = answer.iter().position(|byte| *byte == b'\n')?;
-    Some((serde_json::from_slice(&answer[..end]).ok()?, &answer[end + 1..]))
 }
 
 impl<'a> Copy<'a> {

@@ -14,7 +14,7 @@ use crate::cli::process::exit::Failure;
 use crate::cli::process::limit;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::units::{DAY, Unit};
-use crate::daemon::{RestoreBody, RestoreReport, ScrubBody, StatusReport};
+use crate::daemon::{RestoreBody, ScrubBody, routes};
 
 /// Time to wait for an answer, in addition to the time limit of the scrub.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ pub(crate) fn scrub(args: &Scrub, output: Output, quiet: bool) -> Result<(), Fai
         let endpoint = endpoint.within(args.within + ANSWER_TIME);
         let timeout_millis = limit::millis(args.within);
         let body = ScrubBody { shard, paths: args.paths.clone(), timeout_millis };
-        Ok(ScrubbedShard { shard, report: endpoint.post("/v1/scrub", &body)? })
+        Ok(ScrubbedShard { shard, report: endpoint.call::<routes::Scrub>(&body)? })
     };
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, &shards))?;
     let report = ScrubbedShards { shards: lines };
@@ -114,7 +114,7 @@ pub(crate) fn scrub(args: &Scrub, output: Output, quiet: bool) -> Result<(), Fai
 
 /// Prints the progress on standard error.
 fn tell(endpoint: &Endpoint, shards: &[u32]) {
-    let status = endpoint.get::<StatusReport>("/v1/status");
+    let status = endpoint.get::<routes::Status>();
     for of in status.iter().flat_map(|status| &status.health).filter(|of| shards.contains(&of.shard)) {
         let read = bytes(of.bytes_scrubbed);
         let waiting = count(of.waiting, "segment");
@@ -136,7 +136,7 @@ pub(crate) fn repair(args: Repair, output: Output) -> Result<(), Failure> {
         return register(&register_again, output);
     }
     let body = RestoreBody { shard: shard.id, path };
-    let done: RestoreReport = write_client(&node)?.post("/v1/restore", &body)?;
+    let done = write_client(&node)?.call::<routes::RestoreFile>(&body)?;
     print(output, &done, |out| match done.restored {
         true => writeln!(out, "{} has its registered content again", body.path),
         false => writeln!(out, "{} has its registered content already", body.path),

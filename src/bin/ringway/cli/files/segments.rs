@@ -2,7 +2,6 @@
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ringway::status::TailStatus;
 use serde::Serialize;
 
@@ -12,7 +11,7 @@ use crate::cli::client::args::{OfShard, ReadArgs};
 use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError, read_client};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::{SegmentRow, SegmentRows};
+use crate::daemon::{SegmentRow, SegmentRows, SegmentsQuery, routes};
 
 /// `ringway segments`.
 #[derive(Args, Debug)]
@@ -46,13 +45,7 @@ fn page(
     limit: usize,
     stale: bool,
 ) -> Result<SegmentRows, RequestError> {
-    if !stale {
-        return endpoint.segments(shard, after, limit);
-    }
-    let from = after
-        .map(|path| format!("&after={}", utf8_percent_encode(path, NON_ALPHANUMERIC)))
-        .unwrap_or_default();
-    endpoint.get(&format!("/v1/segments?shard={shard}&limit={limit}{from}&stale=true"))
+    endpoint.call::<routes::Segments>(&SegmentsQuery { shard, after: after.map(str::to_owned), limit, stale })
 }
 
 pub(crate) fn run(args: &Segments, output: Output) -> Result<(), Failure> {

@@ -14,7 +14,7 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::units::{DAY, Unit};
-use crate::daemon::{SyncBody, SyncReport};
+use crate::daemon::{SyncBody, SyncReport, routes};
 
 /// Time to wait for an answer, in addition to the time limit of the attempt.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
@@ -99,7 +99,7 @@ fn sync_shard(endpoint: &Endpoint, args: &Sync, shard: u32) -> Result<SyncedShar
     loop {
         attempts += 1;
         let body = SyncBody { shard, to: args.to, timeout_millis: limit::millis(args.within) };
-        match endpoint.post::<SyncReport>("/v1/sync", &body) {
+        match endpoint.call::<routes::SyncShard>(&body) {
             Ok(done) => return Ok(SyncedShard { shard, attempts, done: Some(done), error: None }),
             Err(error) if !error.is_passing() => return Err(error.into()),
             Err(error) if attempts >= args.attempts || error.is_given_up() || limit::is_over() => {

@@ -13,17 +13,19 @@ use ringway::admin::trash::{
 };
 use ringway::internal::buckets::bucket_of;
 use ringway::internal::with_folders;
-use ringway::status::{ClusterReport, TrashStatus};
+use ringway::status::TrashStatus;
 use ringway::{Digest, SegmentId, ShardId};
 use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Endpoint, again, cluster_client, write_client_within};
+use crate::cli::client::endpoint::{Endpoint, cluster_client, write_client_within};
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
 use crate::cli::process::moment;
 use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
-use crate::daemon::{StatusReport, TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
+use crate::daemon::{
+    StatusReport, TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody, routes,
+};
 use crate::s3::place_of;
 
 /// Time to wait for a node that restores or empties. It answers when it has done all.
@@ -160,7 +162,7 @@ impl Remote {
         }
         (selection.since, selection.segment) = (args.since, args.segment.map(|id| id.to_string()));
         let body = TrashListBody { shard: args.shard.unwrap_or(0), after: None, skipped: Vec::new() };
-        let first: TrashListing = self.endpoint.post("/v1/trash/list", &body)?;
+        let first = self.endpoint.call::<routes::Trash>(&body)?;
         let shards = match args.shard {
             Some(shard) => vec![shard],
             None if args.paths.is_empty() && args.segment.is_none() => (0..first.shards).collect(),
@@ -172,7 +174,7 @@ impl Remote {
 
     /// Finds the shards of paths or of a segment. A path is in shard 0, unless the trash of its bucket's shard has it.
     fn among_buckets(&self, selection: TrashSelection) -> Result<BTreeMap<u32, TrashSelection>, Failure> {
-        let for_buckets = again(|| self.endpoint.get::<ClusterReport>("/v1/cluster"))?.bucket_shards;
+        let for_buckets = self.endpoint.retry::<routes::Cluster>(&routes::NoBody)?.bucket_shards;
         let trashed =
             |shard, selection| self.trashed(ShardId(shard), selection).map_err(|error| self.failure(&error));
         let mut by_shard: BTreeMap<u32, TrashSelection> = BTreeMap::new();
@@ -233,7 +235,7 @@ impl TrashSource for Remote {
     ) -> Result<TrashListing, TrashError> {
         let body =
             TrashListBody { shard: shard.0, after: after.map(str::to_owned), skipped: skipped.to_vec() };
-        let page = again(|| self.endpoint.post("/v1/trash/list", &body));
+        let page = self.endpoint.retry::<routes::Trash>(&body).map_err(Failure::from);
         page.map_err(|failure| {
             let _first_counts = self.exit.set(failure.exit);
             TrashError::failed(failure.message)
@@ -254,8 +256,8 @@ impl TrashSource for Remote {
             node,
             offset,
         };
-        let piece = again(|| self.endpoint.post_for_bytes("/v1/trash/content", &body));
-        piece.map_err(|failure| TrashError::failed(failure.message))
+        let piece = self.endpoint.retry::<routes::TrashContent>(&body);
+        piece.map(|piece| piece.bytes).map_err(|error| TrashError::failed(Failure::from(error).message))
     }
 }
 
@@ -326,7 +328,7 @@ fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
             }
             None => {
                 let body = TrashRestoreBody { shard, selection: selection.clone() };
-                patient.post("/v1/trash/restore", &body).map_err(Failure::from)
+                patient.call::<routes::RestoreTrash>(&body).map_err(Failure::from)
             }
         };
         let error = done.as_ref().err().map(|failure| failure.message.clone());
@@ -396,7 +398,7 @@ fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
     let endpoint = write_client_within(&args.node, WORK_TIMEOUT)?;
     args.consent.ask(|| loss_by_emptying(&endpoint, args.shard))?;
     let body = TrashEmptyBody { shard: args.shard };
-    let gone: TrashStatus = endpoint.post("/v1/trash/empty", &body)?;
+    let gone = endpoint.call::<routes::EmptyTrash>(&body)?;
     print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
         writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
     })
@@ -404,7 +406,7 @@ fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
 
 /// Says what the trash of a node has, of one shard or of all, unless that is nothing.
 fn loss_by_emptying(endpoint: &Endpoint, shard: Option<u32>) -> Result<Option<String>, Failure> {
-    let StatusReport { status, trash, .. } = endpoint.get("/v1/status")?;
+    let StatusReport { status, trash, .. } = endpoint.get::<routes::Status>()?;
     let (files, size) = match shard.filter(|_| trash.files > 0) {
         None => (trash.files, trash.bytes),
         Some(shard) => {

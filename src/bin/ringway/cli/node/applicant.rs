@@ -10,10 +10,10 @@ use ringway::{Engine, NoAnswer};
 
 use crate::cli::client::args::EndpointArgs;
 use crate::cli::client::bearer::TOKEN_TIME;
-use crate::cli::client::endpoint::{Done, client_within};
+use crate::cli::client::endpoint::client_within;
 use crate::cli::process::exit::Failure;
 use crate::daemon::clock::since_epoch;
-use crate::daemon::{MemberBody, MemberRole, MembersReport};
+use crate::daemon::{MemberBody, MemberRole, routes};
 
 /// Time for the commit of the new member.
 const COMMIT_MILLIS: u64 = 5000;
@@ -99,7 +99,7 @@ impl Applicant {
     fn member(&self) -> Option<MemberStatus> {
         self.ways().find_map(|(seed, token)| {
             let seed = client_within(seed, ANSWER_TIME).ok()?.with_token(token);
-            let report: MembersReport = seed.get("/v1/members").ok()?;
+            let report = seed.get::<routes::Members>().ok()?;
             report.members.into_iter().find(|member| member.node == self.number)
         })
     }
@@ -111,9 +111,9 @@ impl Applicant {
         let mut why = String::new();
         for (seed, token) in self.ways() {
             match client_within(seed, ANSWER_TIME)
-                .map(|seed| seed.with_token(token).post::<Done>("/v1/members", &body))
+                .map(|seed| seed.with_token(token).call::<routes::ChangeMembers>(&body))
             {
-                Ok(Ok(Done {})) => return Ok(()),
+                Ok(Ok(_)) => return Ok(()),
                 Ok(Err(error)) if error.is_unauthorized() && !why.is_empty() => {}
                 Ok(Err(error)) => why = Failure::from(error).message,
                 Err(failure) => why = failure.message,

@@ -29,7 +29,7 @@ use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, shell_word};
 use crate::cli::process::stop::stop_signal;
 use crate::daemon::access::credentials;
-use crate::daemon::{InviteBody, InviteReport, Loaded, root_disk};
+use crate::daemon::{InviteBody, Loaded, root_disk, routes};
 
 /// Time to wait for the answer of a seed.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -273,7 +273,7 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<Invited, Fail
         let request = token.request();
         let body = InviteBody { request: request.to_text() };
         let answer = client_within(seed, ANSWER_TIME).and_then(|seed| {
-            let sealed = seed.post::<InviteReport>("/v1/invite", &body)?.invitation;
+            let sealed = seed.call::<routes::Invite>(&body)?.invitation;
             let (invitation, previous) =
                 request.read_with_previous(&sealed).map_err(|error| Failure::new(Exit::Auth, error))?;
             Ok(Invited { invitation, previous, s3: attachment_of(&request, &sealed) })
@@ -291,12 +291,12 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<Invited, Fail
 
 /// Returns whether a seed asks for a token before it tells its metrics.
 fn guards_reads(seed: &EndpointArgs) -> bool {
-    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.text("/metrics"));
+    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.get::<routes::Metrics>());
     answer.is_ok_and(|answer| answer.is_err_and(|error| error.is_unauthorized()))
 }
 
 fn serves_s3(seed: &EndpointArgs) -> bool {
-    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.get::<serde_json::Value>("/v1/status"));
+    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.document::<routes::Status>());
     answer.is_ok_and(|answer| answer.is_ok_and(|status| status["s3"].is_object()))
 }
 

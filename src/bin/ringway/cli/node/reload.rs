@@ -8,10 +8,10 @@ use ringway::admin::node::ReloadReport;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::address::AdminAddress;
 use crate::cli::client::args::EndpointArgs;
-use crate::cli::client::endpoint::{Done, Endpoint, RequestError, client};
+use crate::cli::client::endpoint::{Endpoint, RequestError, client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
-use crate::daemon;
+use crate::daemon::{self, routes};
 
 /// `ringway reload`.
 #[derive(Args, Debug)]
@@ -39,7 +39,7 @@ pub(crate) fn run(args: &Reload, output: Output) -> Result<(), Failure> {
             let token = read_token(args.secret_file.as_ref().expect("clap requires it without --config"))?;
             let node =
                 EndpointArgs { endpoint: args.endpoint.clone(), authority_file: args.authority_file.clone() };
-            client(&node)?.with_token(&token).post("/v1/reload", &Done {}).map_err(failure)?
+            client(&node)?.with_token(&token).call::<routes::Reload>(&routes::NoBody).map_err(failure)?
         }
     };
     print(output, &report, |out| {
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &Reload, output: Output) -> Result<(), Failure> {
 fn reload_node_of(config: &Path) -> Result<ReloadReport, Failure> {
     let loaded = daemon::load(config)?;
     let node = Endpoint::of_node(&loaded)?;
-    let request = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
+    let request = |token: String| node.clone().with_token(&token).call::<routes::Reload>(&routes::NoBody);
     match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
         // The node learns a new secret only by this reload.
         (Err(error), Some(previous)) if error.is_unauthorized() => {

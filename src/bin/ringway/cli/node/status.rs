@@ -21,7 +21,7 @@ use crate::cli::files::trash::write_trash;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::{self, Loaded, StatusReport};
+use crate::daemon::{self, Loaded, StatusReport, routes};
 
 /// `ringway status`.
 #[derive(Args, Debug)]
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failur
     let node = loaded.as_ref().map_or_else(|| read_client(&args.node), Endpoint::of_node)?;
     let answer = match &loaded {
         Some(loaded) => status_of(&node, loaded),
-        None => node.get("/v1/status").map_err(Failure::from),
+        None => node.get::<routes::Status>().map_err(Failure::from),
     };
     let needs_word_only = args.check && args.check_at.is_none() && !node.has_token();
     let report: StatusReport = match answer {
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failur
 
 /// Asks the node with this configuration. Before its reload, the node may know only the previous secret.
 fn status_of(node: &Endpoint, loaded: &Loaded) -> Result<StatusReport, Failure> {
-    let request = |token: String| node.clone().with_token(&token).get("/v1/status");
+    let request = |token: String| node.clone().with_token(&token).get::<routes::Status>();
     match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
         (Err(error), Some(previous)) if error.is_unauthorized() => Ok(request(read_token(previous)?)?),
         (answer, _) => Ok(answer?),

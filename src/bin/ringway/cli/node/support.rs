@@ -10,18 +10,21 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::cli::client::args::ReadArgs;
-use crate::cli::client::endpoint::read_client;
+use crate::cli::client::endpoint::{Endpoint, RequestError, read_client};
 use crate::cli::process::exit::{Failure, at};
 use crate::cli::process::output::{Output, print};
+use crate::daemon::routes;
 
 /// Documents of a node, by the names of their files.
-const DOCUMENTS: [(&str, &str); 5] = [
-    ("status.json", "/v1/status"),
-    ("cluster.json", "/v1/cluster"),
-    ("overview.json", "/v1/overview"),
-    ("members.json", "/v1/members"),
-    ("log.json", "/v1/log"),
+const DOCUMENTS: [(&str, Fetch); 5] = [
+    ("status.json", Endpoint::document::<routes::Status>),
+    ("cluster.json", Endpoint::document::<routes::Cluster>),
+    ("overview.json", Endpoint::document::<routes::Overview>),
+    ("members.json", Endpoint::document::<routes::Members>),
+    ("log.json", Endpoint::document::<routes::Log>),
 ];
+
+type Fetch = fn(&Endpoint) -> Result<Value, RequestError>;
 
 /// `ringway support`.
 #[derive(Args, Debug)]
@@ -48,14 +51,14 @@ pub(crate) fn run(args: &Support, output: Output) -> Result<(), Failure> {
         Ok(())
     };
     keep("version", env!("CARGO_PKG_VERSION"))?;
-    for (name, path) in DOCUMENTS {
+    for (name, fetch) in DOCUMENTS {
         // A part that fails is worth knowing too.
-        let text = match endpoint.get::<Value>(path) {
+        let text = match fetch(&endpoint) {
             Ok(document) => serde_json::to_string_pretty(&document).map_err(Failure::failed)?,
             Err(error) => format!("{{\"error\": {}}}", Value::from(Failure::from(error).message)),
         };
         keep(name, &text)?;
     }
-    keep("metrics.txt", &endpoint.text("/metrics")?)?;
+    keep("metrics.txt", &endpoint.get::<routes::Metrics>()?.0)?;
     print(output, &collected, |out| collected.files.iter().try_for_each(|file| writeln!(out, "{file}")))
 }

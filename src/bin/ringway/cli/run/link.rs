@@ -13,6 +13,7 @@ use crate::cli::client::endpoint::{ANSWER_TIME, write_client_within};
 use crate::cli::files::cuts;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::cuts::messages::{CutAnswer, Message, Permit, RunBody, RunReport, RunnerReport, receive};
+use crate::daemon::routes;
 
 /// Time without an answer after which a node counts as frozen. Its lease has ended by then.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -40,7 +41,7 @@ impl Link {
         let body = RunBody::new(of.shard.id, [socket, key], stop_time);
         let listener = UnixListener::bind_addr(&body.address()?)?;
         listener.set_nonblocking(true)?;
-        let told = write_client_within(&of.node, SILENCE)?.post("/v1/run", &body)?;
+        let told = write_client_within(&of.node, SILENCE)?.call::<routes::Run>(&body)?;
         // The node has sent the key before its answer.
         for mut node in listener.incoming().map_while(Result::ok) {
             let mut sent = [0; 8];
@@ -73,7 +74,7 @@ impl Link {
             let of = Arc::clone(&self.of);
             let check = move || {
                 let endpoint = write_client_within(&of.node, SILENCE)?;
-                Ok(endpoint.post::<RunReport>("/v1/run", &RunBody::check(of.shard.id)).map(drop)?)
+                Ok(endpoint.call::<routes::Run>(&RunBody::check(of.shard.id)).map(drop)?)
             };
             (self.check, self.checked_at) = (thread::Builder::new().spawn(check).ok(), Instant::now());
         }

@@ -16,8 +16,8 @@ use crate::cli::access::secret::read_token;
 use crate::cli::client::endpoint::Endpoint;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::cuts::requests::{WaitBody, WaitReport};
-use crate::daemon::presets;
 use crate::daemon::{Loaded, NodeFile, Registering, StatusReport};
+use crate::daemon::{presets, routes};
 
 /// Time for one attempt to get the first cut.
 const CUT_MILLIS: u64 = 3_600_000;
@@ -85,11 +85,13 @@ pub(super) fn first_cut(plan: &Plan) -> Result<JoinHandle<Option<u64>>, Failure>
         report.status.ready && report.cuts.iter().all(|cuts| cuts.last.or(cuts.uncut_age_millis).is_none())
     };
     let wait = move || loop {
-        match node
-            .post("/v1/cuts/wait", &WaitBody { shard: 0, timeout_millis: CUT_MILLIS, paths: Vec::new() })
-        {
+        match node.call::<routes::WaitForCut>(&WaitBody {
+            shard: 0,
+            timeout_millis: CUT_MILLIS,
+            paths: Vec::new(),
+        }) {
             Ok(WaitReport { cut, .. }) => return cut,
-            Err(error) if error.is_conflict() && node.get("/v1/status").is_ok_and(is_empty) => {
+            Err(error) if error.is_conflict() && node.get::<routes::Status>().is_ok_and(is_empty) => {
                 return None;
             }
             // The node logs its problems.

@@ -15,8 +15,7 @@ use super::plan::Plan;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError, each_segment};
 use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::ChangeBody;
-use crate::daemon::open_files;
+use crate::daemon::{ChangeBody, open_files, routes};
 
 /// Maximum number of files in a batch.
 const BATCH_FILES: usize = 1000;
@@ -152,7 +151,7 @@ impl Worker<'_> {
     ) -> Result<Result<(), RequestError>, Failure> {
         let timeout_millis = CHANGE_MILLIS + job.bytes / SLOW_BYTES_A_MILLI;
         let body = ChangeBody::new(job.shard, kind, job.paths.clone(), timeout_millis);
-        self.retry(|| match endpoint.change(&body) {
+        self.retry(|| match endpoint.call::<routes::Change>(&body) {
             Ok(_) => Ok(Ok(())),
             Err(error) if error.is_conflict() => Ok(Err(error)),
             Err(error) => Err(error),

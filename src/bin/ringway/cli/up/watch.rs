@@ -6,7 +6,7 @@ use ringway::status::NodeStatus;
 
 use super::plan::Plan;
 use crate::cli::client::endpoint::Endpoint;
-use crate::daemon::StatusReport;
+use crate::daemon::{StatusReport, routes};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -34,7 +34,7 @@ impl Watch {
     pub(super) fn has_landed(&self, cut: u64) -> bool {
         let has =
             |report: StatusReport| report.cuts.iter().any(|cuts| cuts.shard == 0 && cuts.landed >= Some(cut));
-        self.0.iter().all(|endpoint| endpoint.get("/v1/status").is_ok_and(has))
+        self.0.iter().all(|endpoint| endpoint.get::<routes::Status>().is_ok_and(has))
     }
 }
 
