@@ -50,7 +50,6 @@ pub use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub use admin::content::{ChunksBody, ChunksReport, ContentBody};
 pub use admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 pub use admin::elsewhere;
-pub use admin::endpoint::Admin;
 pub use admin::health::{
     RestoreBody, RestoreReport, ScrubBody, SegmentRow, SegmentRows, SyncBody, SyncReport,
 };

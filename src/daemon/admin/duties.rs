@@ -184,7 +184,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
 pub(super) fn duty_refusal(error: DutyError) -> Refusal {
     let is_later = error.is_retryable() || error == DutyError::Stopped;
     let why = error.for_command();
-declined(is_later, error).reworded(why)
+    declined(is_later, error).reworded(why)
 }
 
 fn kind(lease: &str) -> Result<LeaseKind, Refusal> {

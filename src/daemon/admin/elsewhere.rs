@@ -5,9 +5,7 @@
 //! buckets and keys arrive here too.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::{self, Builder};
+use std::thread::{self, Builder, ScopedJoinHandle};
 use std::time::Duration;
 
 use super::declaration::Route;
@@ -17,6 +15,7 @@ use super::placement;
 use super::routes::TABLE;
 use super::views::Views;
 use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::daemon::cuts::run_keeper::{self, Exchange};
 use crate::daemon::http::{Answer, Refusal, invalid, json, not_found, parse, unavailable};
@@ -157,37 +156,37 @@ pub const RUNS: Exchange = Exchange {
     },
 };
 
-/// Answers the requests that other nodes pass on, until the node stops.
-pub fn serve(engine: Engine) -> io::Result<()> {
+/// Starts the job that answers the requests of other members. Its drop waits for the answers that are under way.
+pub fn serve(engine: Engine) -> io::Result<Job> {
     let views = Views::default();
-    let served = Arc::new(AtomicUsize::new(0));
-    let work = move || loop {
-        let request = match engine.admin().next_read().wait() {
-            Ok(request) => request,
-            Err(NoAnswer::Busy) => {
-                thread::sleep(PAUSE);
+    let expiry = views.start_expiry()?;
+    Job::spawn("ringway-reads", move |signal| {
+        serve_until_stopped(&engine, &views, signal);
+        drop(expiry);
+    })
+}
+
+fn serve_until_stopped(engine: &Engine, views: &Views, signal: &JobSignal) {
+    thread::scope(|scope| {
+        let mut answering: Vec<ScopedJoinHandle<'_, ()>> = Vec::new();
+        while let Some(next) = signal.wait(engine.admin().next_read()) {
+            let request = match next {
+                Ok(request) => request,
+                Err(NoAnswer::Busy) if signal.sleep(PAUSE) => continue,
+                Err(NoAnswer::Busy | NoAnswer::Stopped) => return,
+            };
+            answering.retain(|thread| !thread.is_finished());
+            if answering.len() >= SERVED_MAX {
+                request.answer(encoded(Err(unavailable("too many are being answered"))));
                 continue;
             }
-            Err(NoAnswer::Stopped) => return,
-        };
-        if served.fetch_add(1, Ordering::Relaxed) >= SERVED_MAX {
-            served.fetch_sub(1, Ordering::Relaxed);
-            request.answer(encoded(Err(unavailable("too many are being answered"))));
-            continue;
+            let thread = Builder::new().name("ringway-reader".to_owned());
+            match thread.spawn_scoped(scope, move || answer(engine, views, request)) {
+                Ok(thread) => answering.push(thread),
+                Err(error) => tracing::debug!(%error, "a request of another node gets no thread"),
+            }
         }
-        let engine = engine.clone();
-        let views = views.clone();
-        let done = Arc::clone(&served);
-        let answering = Builder::new().name("ringway-reader".to_owned()).spawn(move || {
-            answer(&engine, &views, request);
-            done.fetch_sub(1, Ordering::Relaxed);
-        });
-        if let Err(error) = answering {
-            served.fetch_sub(1, Ordering::Relaxed);
-            tracing::debug!(%error, "a request of another node gets no thread");
-        }
-    };
-    Builder::new().name("ringway-reads".to_owned()).spawn(work).map(drop)
+    });
 }
 
 fn answer(engine: &Engine, views: &Views, request: EngineRequest) {

@@ -8,6 +8,7 @@ use super::access::AdminAccess;
 use super::declaration::{Entry, Method, Right};
 use super::routes::TABLE;
 use super::views::Views;
+use crate::base::job::Job;
 use crate::daemon::http::{Answer, Refusal, Request, Server, not_found};
 use crate::daemon::overview::{Figures, Gatherer};
 use crate::handles::engine::Engine;
@@ -15,8 +16,11 @@ use crate::handles::engine::Engine;
 /// Text of a failure for a client without a token.
 const NOT_READY: &str = "the node is not ready; a request with a token gets the reason";
 
-/// Running endpoint. Dropping it stops the server.
-pub struct Admin(Server);
+/// Running endpoint. Dropping it stops the server and its jobs, and waits for them.
+pub struct Admin {
+    server: Server,
+    _expiry_of_views: Job,
+}
 
 /// State of the endpoint, which its requests share.
 struct Shared {
@@ -54,18 +58,20 @@ impl Admin {
     ) -> io::Result<Self> {
         let rules = Arc::clone(&access);
         engine.problem_reporter().advise_commands();
-Figures::tell_endpoint(&engine, address);
+        Figures::tell_endpoint(&engine, address);
         let shared = Shared { views: Views::default(), gatherer: Gatherer::start(&engine)?, engine, access };
+        let expiry = shared.views.start_expiry()?;
         let serve = move |request: Result<&mut Request<'_>, _>| match request {
             Ok(request) => shared.answer(request),
             Err(refusal) => Answer::refusal(refusal),
         };
-        Server::start(address, names, move || rules.rules().tls, serve).map(Self)
+        let server = Server::start(address, names, move || rules.rules().tls, serve)?;
+        Ok(Self { server, _expiry_of_views: expiry })
     }
 
     /// Returns the address that the server listens on.
     pub fn address(&self) -> SocketAddr {
-        self.0.address()
+        self.server.address()
     }
 }
 

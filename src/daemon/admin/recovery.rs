@@ -39,6 +39,6 @@ pub(super) fn recover(engine: &Engine, args: &RecoveryBody) -> Result<ShardRecov
             | ShardRecoveryError::Cluster(_) => 409,
         };
         let why = error.for_command();
-Refusal::new(code, error).reworded(why)
+        Refusal::new(code, error).reworded(why)
     })
 }

@@ -96,7 +96,7 @@ pub(super) fn report(engine: &Engine) -> Result<StatusReport, Refusal> {
         disk,
         s3,
         s3_work: figures::work(engine),
-})
+    })
 }
 
 /// Returns the metrics of the node in the format of Prometheus.

@@ -1,8 +1,9 @@
 //! Views that clients hold over several requests, such as `ringway backup`. A view ends a minute after its last use.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::elsewhere::Wanted;
 use crate::base::ids::ShardId;
+use crate::base::job::Job;
 use crate::daemon::http::{Refusal, conflict, declined, not_found, unavailable};
 use crate::handles::engine::Engine;
 use crate::handles::view::View;
@@ -90,14 +92,24 @@ struct Held {
 }
 
 /// Views that clients hold.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Views {
     held: Arc<Mutex<BTreeMap<String, Held>>>,
     /// Node that has last answered for each shard that is elsewhere. The client's view is there.
-    answered_by: Arc<Mutex<BTreeMap<ShardId, u64>>>,
+    answered_by: Mutex<BTreeMap<ShardId, u64>>,
 }
 
 impl Views {
+    /// Starts the job that ends the unused views.
+    pub(super) fn start_expiry(&self) -> io::Result<Job> {
+        let held = Arc::clone(&self.held);
+        Job::periodic("ringway-views", LIFE / 10, move |_| {
+            let now = Instant::now();
+            held.lock().retain(|_, held| held.until > now);
+            ControlFlow::Continue(())
+        })
+    }
+
     /// Returns a view that a client holds, and prolongs its life.
     pub(super) fn get(&self, name: &str) -> Result<View, Refusal> {
         let mut all = self.held.lock();
@@ -125,23 +137,7 @@ impl Views {
             return Err(unavailable(format!("clients hold {most} views already")));
         }
         all.insert(name.clone(), Held { view, until: Instant::now() + LIFE });
-        if all.len() == 1 {
-            let views = self.clone();
-            thread::spawn(move || {
-                while views.end_unused() {
-                    thread::sleep(LIFE / 10);
-                }
-            });
-        }
         Ok(name)
-    }
-
-    /// Ends the unused views. Returns whether there are others.
-    fn end_unused(&self) -> bool {
-        let mut all = self.held.lock();
-        let now = Instant::now();
-        all.retain(|_, held| held.until > now);
-        !all.is_empty()
     }
 
     /// Opens a view or continues one, and returns a page of it.

@@ -82,8 +82,7 @@ pub(super) fn shard_of(engine: &Engine, bucket: &str, creates: bool) -> Result<S
     s3::check_bucket(bucket).map_err(|error| invalid(format!("{bucket:?}: {}", error.message)))?;
     let mut shards = engine.admin().bucket_shards(WITHIN).wait().map_err(unavailable)?;
     if shards.is_empty() && creates {
-        let lacking =
-            || conflict("this node has no section `[s3]`; ask one that has, for the first bucket");
+        let lacking = || conflict("this node has no section `[s3]`; ask one that has, for the first bucket");
         let wanted = s3::figures::settings(engine).ok_or_else(lacking)?.shards;
         let wanted = wanted.map(|all| all.into_iter().map(ShardId).collect());
         shards = engine.admin().fix_bucket_shards(wanted, WITHIN).wait().map_err(unavailable)?;

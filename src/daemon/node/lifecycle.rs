@@ -23,7 +23,7 @@ use crate::base::problems::Tools;
 use crate::daemon::access::credentials::{self, ReadAccess};
 use crate::daemon::admin::access::AdminAccess;
 use crate::daemon::admin::elsewhere;
-use crate::daemon::admin::routes::Admin;
+use crate::daemon::admin::endpoint::Admin;
 use crate::daemon::config::load::Loaded;
 use crate::daemon::cuts::{self, run_keeper, runners, stopping};
 use crate::daemon::host::Executors;
@@ -118,7 +118,7 @@ impl Parts {
         parts.keepers = Some(cuts::start(&engine, loaded.cuts)?);
         parts.runs = Some(run_keeper::start(&engine, elsewhere::RUNS)?);
         runners::admit(&engine, &loaded.engines);
-        elsewhere::serve(engine.clone())?;
+        parts.jobs.push(elsewhere::serve(engine.clone())?);
         parts.jobs.extend(keys::compare_files(engine.clone())?);
         parts.jobs.push(buckets::expire(engine.clone())?);
         if let Some(address) = loaded.admin {

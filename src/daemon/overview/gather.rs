@@ -60,7 +60,7 @@ pub struct NodeRow {
 pub(in crate::daemon) struct Gatherer {
     events: Events,
     _jobs: [Job; 2],
-/// Time at which the latest gathering began, with its result.
+    /// Time at which the latest gathering began, with its result.
     latest: Mutex<Option<(Instant, Overview)>>,
 }
 

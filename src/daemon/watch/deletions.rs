@@ -212,7 +212,9 @@ pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, 
     let shard = args.shard;
     let within = Duration::from_millis(args.timeout_millis);
     let directory = Directory::of(engine, shard).ok_or_else(|| {
-        not_found(format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
+        not_found(format!(
+            "this node has no section [register.{shard}]; ask the node that watches the directory"
+        ))
     })?;
     if args.cut.is_some() {
         return Err(conflict(format!(
