@@ -16,7 +16,7 @@ pub(crate) struct Tree {
     pub(crate) head: Option<Head>,
     pub(crate) patterns: Patterns,
     pub(crate) entries: BTreeMap<String, Entry>,
-    pub(crate) held: HeldEntries,
+    pub(in crate::flows) held: HeldEntries,
     pub(crate) bytes: u128,
     /// Paths that the records have deleted since this was last cleared. A log has its last entry, if that is whole.
     pub(crate) ended: BTreeMap<String, Option<Entry>>,
