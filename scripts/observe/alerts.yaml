@@ -211,6 +211,20 @@ groups:
         annotations:
           summary: "Shard {{ $labels.shard }} has lost half of its bytes, by a vacuum or by mistake"
           description: "`ringway deletions list` names the files, and `ringway deletions discard` brings them back."
+      - alert: RingwayBackupOld
+        expr: min by (job) (ringway_backup_age_seconds) > 2 * 86400 < +Inf
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The last complete backup is {{ $value | humanizeDuration }} old"
+          description: Read the output of `ringway backup create`. A backup that lacks a file or a shard does not count.
+      - alert: RingwayNoBackup
+        expr: min by (job) (ringway_backup_age_seconds) == +Inf
+        for: 2d
+        labels: {severity: warning}
+        annotations:
+          summary: No node that answers knows of a complete backup
+          description: Run `ringway backup create` regularly, for all shards.
       - alert: RingwayS3Fails
         expr: rate(ringway_s3_failed_total[5m]) > 0
         for: 5m

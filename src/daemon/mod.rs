@@ -46,6 +46,7 @@ pub mod watch;
 
 pub use address::{Address, AddressError, local_address};
 pub use admin::access::{AdminAccess, AdminRules, EndedBody, time_proof};
+pub use admin::backups::BackupBody;
 pub use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub use admin::content::{ChunksBody, ChunksReport, ContentBody};
 pub use admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};

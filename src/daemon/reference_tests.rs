@@ -295,7 +295,15 @@ fn the_page_has_every_metric_with_its_labels() {
     let disk = Some(sample::<Disk>(true));
     let heard = vec![sample::<HeardStatus>(true)];
     let buckets = vec![buckets::BucketRow { is_deleted: false, ..sample(true) }];
-    let host = HostFacts { disk, clock: 1, heard, trash: sample(true), s3: Some(sample(true)), buckets };
+    let host = HostFacts {
+        disk,
+        clock: 1,
+        backup_age: None,
+        heard,
+        trash: sample(true),
+        s3: Some(sample(true)),
+        buckets,
+    };
     let text = metrics::text(&Sources {
         status: &status,
         level: &level,

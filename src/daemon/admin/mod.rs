@@ -7,6 +7,7 @@
 //! - Each other module has the handlers and the types of one topic. A handler sees neither JSON nor a token.
 
 pub(crate) mod access;
+pub(super) mod backups;
 pub(super) mod change;
 pub(super) mod content;
 mod current;

@@ -10,8 +10,8 @@ use super::declaration::{Entry, Handled, Handler, declare};
 use super::elsewhere::Wanted;
 pub use super::formats::{AnswerFormat, BodyFormat, Bytes, Html, MetricsText, NoBody, TailPiece};
 use super::{
-    access, change, content, duties, elsewhere, health, members, placement, recovery, segments, status,
-    tails, trash, views,
+    access, backups, change, content, duties, elsewhere, health, members, placement, recovery, segments,
+    status, tails, trash, views,
 };
 use crate::daemon::cuts::messages::{RunBody, RunReport};
 use crate::daemon::cuts::{requests as cuts, runners};
@@ -156,6 +156,10 @@ declare! {
     /// Answers 409 without a leader.
     View: Post "/v1/view", views::ViewBody => views::ViewPage, Full, Question,
         AnyHolder(views::ViewBody::wanted, |local, body| local.views.page(local.engine, body));
+
+    /// Records that a complete backup has ended, for the metric of its age.
+    RecordBackup: Post "/v1/backup", backups::BackupBody => Empty, Full, Repeatable,
+        Here(|call, body| backups::record(call.engine, &body));
 
     /// Returns the content of one chunk, at most 1 MiB, as bytes. Further segments may follow it.
     Content: Post "/v1/content", content::ContentBody => Bytes, Full, Question,

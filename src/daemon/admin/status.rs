@@ -9,6 +9,7 @@ use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
 use crate::daemon::http::{Empty, Refusal, unavailable};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
 use crate::daemon::{buckets, serving};
+use crate::flows::backup::backup_age;
 use crate::handles::engine::Engine;
 use crate::s3::figures::{self, S3Status, S3Work};
 use crate::shard::types::access::AccessStatus;
@@ -113,6 +114,7 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
         clock,
         heard,
         trash,
+        backup_age: backup_age(engine),
         s3: figures::status(engine, &health),
         buckets: buckets::of_this_node(engine)?,
     };

@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 use std::path::Path;
+use std::time::Duration;
 
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,7 @@ pub(crate) struct HostFacts {
     pub clock: u64,
     pub heard: Vec<HeardStatus>,
     pub trash: TrashStatus,
+    pub backup_age: Option<Duration>,
     pub s3: Option<S3Status>,
     pub buckets: Vec<BucketRow>,
 }
@@ -189,14 +191,19 @@ impl Family {
 impl Samples<'_> {
     /// Adds one sample.
     pub(super) fn put(&mut self, labels: &[Label<'_>], value: u64) {
+        self.put_exact(labels, self.in_base_unit(value));
+    }
+
+    /// Adds one sample whose value has the base unit, and may be infinite.
+    pub(super) fn put_exact(&mut self, labels: &[Label<'_>], value: f64) {
         let mut metric = labelled(labels);
         if self.family.kind == MetricType::COUNTER {
             let mut counter = Counter::default();
-            counter.set_value(self.in_base_unit(value));
+            counter.set_value(value);
             metric.set_counter(counter);
         } else {
             let mut gauge = Gauge::default();
-            gauge.set_value(self.in_base_unit(value));
+            gauge.set_value(value);
             metric.set_gauge(gauge);
         }
         self.metrics.push(metric);

@@ -1,4 +1,4 @@
-//! Metrics of the disk, of the clock, and of members that do not answer.
+//! Metrics of the disk, of backups, of the clock, and of members that do not answer.
 
 use super::family::{Family, Read, counter, gauge};
 
@@ -27,6 +27,13 @@ pub(super) const FAMILIES: &[Family] = &[
         "ringway_trash_dropped_early_total",
         "Files that the trash has dropped before their time, or could not take.",
         Read::Host(|host, out| out.put(&[], host.trash.dropped_early)),
+    ),
+    gauge(
+        "ringway_backup_age_seconds",
+        "Time since the last complete backup of all shards through this node; infinite without one.",
+        Read::Host(|host, out| {
+            out.put_exact(&[], host.backup_age.map_or(f64::INFINITY, |age| age.as_secs_f64()))
+        }),
     ),
     gauge(
         "ringway_clock_timestamp_seconds",

@@ -22,6 +22,7 @@ use super::rules::Keep;
 use super::source::{BackupSource, HeldShard, SourceFile, SourceVersion};
 use super::writer::{COPIERS, HOLDERS, Writer};
 use crate::base::ids::{Digest, ShardId};
+use crate::base::log_target;
 
 /// Number of versions of a shard that are tried while its growing files are truncated or removed.
 const VERSIONS: u32 = 8;
@@ -186,6 +187,12 @@ fn create(
     writer.leftovers.append(&mut given_up);
     let name = number_and_name(&mut document, &writer.backups, catalog);
     writer.finish(&name, &document, &content.copied.iter().chain(&content.resumed).collect::<Vec<_>>())?;
+    if shards == cluster.shards
+        && document.is_complete()
+        && let Err(error) = source.record_complete(&name)
+    {
+        tracing::warn!(target: log_target::ENGINE, "the metrics of the node may not show this backup: {error}");
+    }
     let mut report = BackupReport {
         backup: name,
         number: document.number.unwrap_or_default(),

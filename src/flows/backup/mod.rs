@@ -8,7 +8,8 @@
 //! - [`restore`] fills a plain directory, or the shards of a [`target`]. There [`reopen`] lets files grow again.
 //! - [`bucket`] finds one bucket in the backups, for `ringway bucket restore`.
 //! - [`placing`] writes the files of a restore in groups.
-//! - [`settings`] are the cluster's leases and pins, which a backup records and a restore compares.
+//! - [`settings`] are the cluster's layout, leases and pins, which a backup records and a restore compares.
+//! - [`latest`] is a node's record of the last complete backup, for its metrics.
 //! - [`claims`] replaces file locks where a file system has none.
 //!
 //! All calls block, and need no ring: a directory of backups is often on a network file system.
@@ -22,6 +23,7 @@ mod document;
 mod error;
 mod files;
 mod growing;
+mod latest;
 mod placing;
 mod prune;
 mod regroup;
@@ -43,6 +45,8 @@ pub use directory::Backups;
 pub use error::{BackupError, NodeError};
 #[cfg(feature = "sim")]
 pub use files::BackupFiles;
+#[cfg(feature = "server")]
+pub(crate) use latest::{backup_age, record_backup};
 pub use report::{
     BackupCheck, BackupGap, BackupList, BackupNote, BackupReport, BackupSummary, ClusterLayout, GapKind,
     GrowingFile, RestoreReport, ShardLeft,

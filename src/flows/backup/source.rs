@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use super::error::NodeError;
+use super::latest::record_backup;
 use super::settings::Settings;
 use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::base::limits::CHUNK_BYTES;
@@ -45,6 +46,14 @@ pub trait BackupSource: Sync {
     fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
         let _unused = (shard, path, place);
         Err(NodeError::Refused("the source reads no growing files".to_owned()))
+    }
+
+    /// Tells the node that the named backup has ended, with all shards complete. Its metrics then have its age.
+    ///
+    /// # Errors
+    /// The node cannot record that. The backup succeeds all the same.
+    fn record_complete(&self, _backup: &str) -> Result<(), NodeError> {
+        Ok(())
     }
 }
 
@@ -203,6 +212,10 @@ impl BackupSource for Engine {
     fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
         let mut follower = self.shard(shard).map_err(unavailable)?.follow_tail(path).from(place);
         block_on(follower.next(FOLLOW_TIME)).map_err(unavailable)
+    }
+
+    fn record_complete(&self, backup: &str) -> Result<(), NodeError> {
+        record_backup(self, backup).map_err(unavailable)
     }
 }
 

@@ -4,8 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use std::time::Instant;
 
+use ringway::admin::backup::{BackupOptions, Backups};
+
+use crate::cluster::fleet::Fleet;
 use crate::processes::{Cluster, Place, admin, status_of};
+use support::binary::{utf8, warned};
 use support::http::request;
 use support::wait::until_some;
 
@@ -281,4 +286,60 @@ fn the_metrics_of_a_node_agree_with_its_status_and_with_what_happened() {
     assert!(sum("ringway_proposal_commit_seconds_sum", &[]) > 0.0);
 
     assert_eq!(cluster.stop().code(), Some(0));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_only_a_complete_backup_gives_its_node_an_age_which_outlasts_a_restart() {
+    let mut fleet = Fleet::temporary(2);
+    fleet.set_shards("2");
+    fleet.found();
+    let dir = fleet.root.join("backups");
+    let age = |fleet: &Fleet, node: usize| {
+        Answer::of(&fleet.admin[node - 1].to_string()).sum("ringway_backup_age_seconds", &[])
+    };
+    let create = |fleet: &Fleet, node, more: &[&str]| {
+        fleet.told(node, &[&["backup", "create", utf8(&dir)], more].concat())
+    };
+    create(&fleet, 1, &["--shard", "1"]);
+    assert_eq!(age(&fleet, 1), f64::INFINITY, "a shard is left out");
+    fleet.kill(2);
+    assert_eq!(create(&fleet, 1, &["--allow-stale"])["stale"], serde_json::json!([0, 1]));
+    assert_eq!(age(&fleet, 1), f64::INFINITY, "the shards are stale");
+    fleet.start(2);
+    fleet.all_ready();
+
+    let began = Instant::now();
+    let is_fresh = |age: f64| age <= began.elapsed().as_secs_f64() + 1.0;
+    fleet.retry("a backup is made", 1, &["backup", "create", utf8(&dir)]);
+    assert!(is_fresh(age(&fleet, 1)) && age(&fleet, 2) == f64::INFINITY);
+    fleet.kill(1);
+    fleet.start(1);
+    fleet.all_ready();
+    assert!(is_fresh(age(&fleet, 1)));
+
+    // The library's call, on the same root.
+    fleet.stop(2);
+    let root = fleet.segments(2).ancestors().nth(2).expect("the data root").to_owned();
+    let engine = fleet.embedded(2).root(&root).shards(2).start().expect("it starts");
+    until_some("a backup is made", || Backups::create(&dir, &engine, &BackupOptions::default()).ok());
+    engine.shut_down();
+    fleet.start(2);
+    fleet.all_ready();
+    assert!(is_fresh(age(&fleet, 2)));
+
+    fleet.stop(2);
+    let record = root.join("last-backup");
+    let time: u64 = fs::read_to_string(&record).expect("written").trim().parse().expect("seconds");
+    fs::write(&record, format!("{}\n", time - 86_400)).expect("ours");
+    fleet.start(2);
+    fleet.all_ready();
+    let old = age(&fleet, 2);
+    assert!(old >= 86_400.0 && is_fresh(old - 86_400.0), "{old}");
+
+    // A node that cannot record the backup, or that is too old for that, does not make it fail.
+    fs::remove_file(&record).and_then(|()| fs::create_dir(&record)).expect("ours");
+    let made = || Some(fleet.run(2, &["backup", "create", utf8(&dir)])).filter(|made| made.status.success());
+    warned(&until_some("a backup is made", made), "may not show this backup");
 }

@@ -6,7 +6,7 @@ use ringway::{LogIndex, ShardId, TailBytes, TailPlace};
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client};
 use crate::cli::process::exit::Failure;
-use crate::daemon::{ContentBody, StatusReport, TailBody, ViewBody, ViewPage, ViewRow, routes};
+use crate::daemon::{BackupBody, ContentBody, StatusReport, TailBody, ViewBody, ViewPage, ViewRow, routes};
 
 /// Time in which bytes become readable that the node has. A sealed file has to land first.
 const FOLLOW_MILLIS: u64 = 2000;
@@ -89,6 +89,15 @@ impl BackupSource for Source {
             .map_err(|_| NodeError::Refused("the node's answer has no place".to_owned()))?;
         found.bytes = answer.bytes;
         Ok(found)
+    }
+
+    fn record_complete(&self, backup: &str) -> Result<(), NodeError> {
+        match self.endpoint.retry::<routes::RecordBackup>(&BackupBody { backup: backup.to_owned() }) {
+            Err(error) if error.is_not_found() => {
+                Err(NodeError::Refused("it runs an older version".to_owned()))
+            }
+            recorded => Ok(recorded.map(drop)?),
+        }
     }
 }
 

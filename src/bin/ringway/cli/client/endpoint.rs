@@ -94,6 +94,11 @@ impl RequestError {
         self.status == Some(409)
     }
 
+    /// Whether the node lacks the route, or the thing that was asked for.
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.status == Some(404)
+    }
+
     /// Whether the node asks for a token.
     pub(crate) fn is_unauthorized(&self) -> bool {
         self.status == Some(401)
