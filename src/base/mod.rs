@@ -11,6 +11,7 @@
 //! | `job`, `backoff` | background threads that end with their owners, and the delays between retries |
 //! | `heap` | a hint for the allocator |
 //! | `buckets` | the paths of buckets, the time of a log, and ranges of notes (D46) |
+//! | `text` | the decoding of the text files that people write |
 //! | `wire` | frames and records as bytes |
 //! | `digest` | the hash tree of a segment, and the SHA-256 kernels |
 
@@ -27,4 +28,5 @@ pub mod limits;
 pub(crate) mod log_target;
 pub(crate) mod problems;
 pub mod stats;
+pub mod text;
 pub mod wire;

@@ -40,7 +40,6 @@ pub mod sample;
 pub mod serving;
 #[cfg(test)]
 mod side_by_side_tests;
-pub mod text;
 pub mod units;
 pub mod watch;
 

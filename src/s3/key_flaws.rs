@@ -4,9 +4,6 @@ const FORM: &str = "each `[[key]]` has the texts `id` and `secret`, and may have
 
 /// Returns the line and the flaw of a text that the parser has refused.
 pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
-    if text.contains("k\0e\0y") {
-        return "the file is UTF-16; save it as UTF-8".to_owned();
-    }
     let before = text.bytes().take(error.span().map_or(0, |span| span.start));
     let index = before.filter(|byte| *byte == b'\n').count();
     let line = text.lines().nth(index).unwrap_or_default();
@@ -64,17 +61,26 @@ mod tests {
             ("", "\0", "UTF-16"),
         ] {
             for mark in ["", "\u{feff}"] {
-                let why = Keys::parse(&format!("{mark}{}", SOUND.replace(from, to))).err().unwrap();
+                let why = Keys::parse(format!("{mark}{}", SOUND.replace(from, to)).as_bytes()).err().unwrap();
                 assert!(why.contains(told), "{to}: {why}");
             }
         }
+    }
+
+    /// Version 0.1.19 has started with such a file.
+    #[test]
+    fn a_comment_in_latin_1_is_accepted() {
+        assert_eq!(
+            Keys::parse(&[b"# Zo\xeb\n", SOUND.as_bytes()].concat()).map(|keys| keys.key.len()),
+            Ok(1)
+        );
     }
 
     #[test]
     fn no_slip_of_one_character_shows_the_secret() {
         for at in 0..SOUND.len() {
             for slip in ["", "\n", "\"", "\\", "=", "[", "“"] {
-                let why = Keys::parse(&[&SOUND[..at], slip, &SOUND[at + 1..]].concat()).err();
+                let why = Keys::parse([&SOUND[..at], slip, &SOUND[at + 1..]].concat().as_bytes()).err();
                 assert!(why.is_none_or(|why| !why.contains("73")), "{at} {slip}");
             }
         }

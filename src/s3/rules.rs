@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::key_flaws;
 use super::wire::names::check_bucket;
+use crate::base::text::{self, Text};
+use crate::net::auth::Secret;
 
 /// Variables with an access key that may do everything, and with its secret.
 const KEY_VARIABLES: [&str; 2] = ["RINGWAY_S3_ACCESS_KEY", "RINGWAY_S3_SECRET_KEY"];
@@ -94,15 +96,17 @@ impl Settings {
 }
 
 impl Keys {
-    /// Parses the text of a file. An error has no secret.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let text = text.trim_start_matches('\u{feff}');
-        toml::from_str(text).map_err(|error| key_flaws::explain(text, &error))
+    /// Parses the content of a file. Its comments may have any encoding. An error has no secret.
+    pub fn parse(saved: &[u8]) -> Result<Self, String> {
+        let Text { lossy, flaw } = text::decode(saved);
+        let explain =
+            |error| flaw.map_or_else(|| key_flaws::explain(&lossy, &error), |flaw| flaw.to_string());
+        toml::from_str(&lossy).map_err(explain)
     }
 
-    /// Returns the checked keys of a file's text, and that of the environment.
-    pub fn read(text: &str) -> Result<Self, String> {
-        let mut keys = Self::parse(text)?;
+    /// Returns the checked keys of a file's content, and that of the environment.
+    pub fn read(saved: &[u8]) -> Result<Self, String> {
+        let mut keys = Self::parse(saved)?;
         keys.key.extend(Key::of_environment()?);
         let mut by_id = BTreeMap::new();
         for key in &keys.key {
@@ -114,8 +118,16 @@ impl Keys {
         Ok(keys)
     }
 
-    /// Returns a digest by which nodes compare their keys. Without the cluster's secret, it confirms no guess of one.
-    pub fn digest(&self, cluster_secret: &str) -> String {
+    /// Returns the digests by which nodes compare their keys. Two nodes have the same keys if they share one.
+    pub fn digests(&self, cluster_secret: &str) -> BTreeSet<String> {
+        // Version 0.1.19 takes the whole content of the secret's file, with its line ends and any byte order mark.
+        let contents = ["", "\u{feff}"].map(|mark| self.digest(&format!("{mark}{cluster_secret}")));
+        let plain = Secret::parse(cluster_secret.as_bytes()).map(|secret| self.digest(&secret.text()));
+        contents.into_iter().chain(plain).collect()
+    }
+
+    /// Returns a digest of the keys. Without the cluster's secret, it confirms no guess of one.
+    fn digest(&self, cluster_secret: &str) -> String {
         let facts = |key: &Key| {
             let buckets = key.buckets.as_ref().map(|buckets| BTreeSet::from_iter(buckets.iter().cloned()));
             (key.id.clone(), key.secret.clone(), key.read_only, buckets)
@@ -177,5 +189,20 @@ impl fmt::Debug for Key {
     /// Leaves the secret out.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_share_a_digest_of_their_keys_however_their_secret_is_saved() {
+        let keys = Keys::default();
+        let secret = "0123456789abcdef".repeat(4);
+        let saved = keys.digests(&format!("{secret}\r\n"));
+        assert!(!saved.is_disjoint(&keys.digests(&secret.to_uppercase())));
+        assert!(saved.contains(&keys.digest(&format!("\u{feff}{secret}\r\n"))), "the digest of 0.1.19");
+        assert!(saved.is_disjoint(&keys.digests(&secret.replace('0', "1"))));
     }
 }

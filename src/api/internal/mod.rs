@@ -57,6 +57,11 @@ pub use crate::uring::{
 #[cfg(feature = "sim")]
 pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 
+/// Decoding of the text files that people write.
+pub mod text {
+    pub use crate::base::text::*;
+}
+
 /// Replication of an unchanged engine's directory.
 #[cfg(feature = "server")]
 pub mod cuts {

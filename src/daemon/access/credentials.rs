@@ -106,13 +106,13 @@ pub(crate) fn s3_keys(
     secret: &str,
     previous: Option<&str>,
 ) -> Result<(s3::Keys, Vec<String>), Error> {
-    let text =
+    let saved =
         settings.keys_file.as_deref().map(|path| secret::read_private("access keys", path)).transpose()?;
-    let keys = s3::Keys::read(&String::from_utf8_lossy(&text.unwrap_or_default())).map_err(|why| {
+    let keys = s3::Keys::read(&saved.unwrap_or_default()).map_err(|why| {
         let error = Error::new(ErrorKind::Config, why);
         settings.keys_file.iter().fold(error, |error, path| error.context(path.display()))
     })?;
-    let digests = [secret].into_iter().chain(previous).map(|secret| keys.digest(secret)).collect();
+    let digests = [secret].into_iter().chain(previous).flat_map(|secret| keys.digests(secret)).collect();
     Ok((keys, digests))
 }
 

@@ -11,7 +11,8 @@ use std::path::Path;
 use parking_lot::Mutex;
 
 use crate::base::error::{Error, ErrorKind};
-use crate::daemon::{home, text};
+use crate::base::text;
+use crate::daemon::home;
 use crate::embed::token::admin_token;
 use crate::shard::types::error::OpenError;
 
@@ -28,7 +29,7 @@ pub fn read_with_token(path: &Path) -> Result<(String, String), Error> {
     let bad = |why: &dyn std::fmt::Display| {
         Error::new(ErrorKind::Config, format!("secret {}: {why}", path.display()))
     };
-    let text = text::decode(read_private("secret", path)?).map_err(|error| bad(&error))?;
+    let text = text::decode(&read_private("secret", path)?).strict().map_err(|error| bad(&error))?;
     let token = admin_token(&text)
         .map_err(|error| bad(&if let OpenError::Secret { why } = error { why } else { error.to_string() }))?;
     Ok((text, token))
@@ -113,10 +114,10 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_in_utf_16_is_refused_with_what_to_do() {
+    fn a_secret_in_utf_16_without_a_mark_is_refused_with_what_to_do() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("wide");
-        create_flushed(&path, b"\xff\xfe0\x000\x00", 0o600).expect("written");
+        create_flushed(&path, b"0\x000\x00", 0o600).expect("written");
         assert!(read(&path).expect_err("UTF-16").to_string().contains("save it as UTF-8"));
     }
 

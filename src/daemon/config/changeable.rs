@@ -123,7 +123,7 @@ impl Changeable {
             return Err(wrong("connections", name, wanted));
         }
         let mut values = BTreeMap::new();
-        let table = toml::from_str(text.trim_start_matches('\u{feff}'));
+        let table = toml::from_str(text);
         let table =
             table.map_err(|source| FileError::Parse { path: path.to_owned(), source: Box::new(source) })?;
         let parsed = serde_json::to_value(file).unwrap_or_default();

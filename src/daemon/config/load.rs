@@ -17,10 +17,11 @@ use crate::base::config::{
 };
 use crate::base::ids::{ClusterId, Nanos, NodeId, ShardId};
 use crate::base::limits::NODES_MAX;
+use crate::base::text;
 use crate::daemon::address::Address;
+use crate::daemon::home;
 use crate::daemon::host::Host;
 use crate::daemon::watch::Watched;
-use crate::daemon::{home, text};
 use crate::flows::cuts::Section;
 use crate::s3;
 use crate::state::cluster::HealthRules;
@@ -81,8 +82,8 @@ pub fn load_installed() -> Option<Loaded> {
 /// Reads and checks a configuration file. Relative paths in the file start at its directory.
 pub fn load(path: &Path) -> Result<Loaded, FileError> {
     let read = |source| FileError::Read { path: path.to_owned(), source };
-    let text = fs::read(path).and_then(text::decode).map_err(read)?;
-    let mut file: NodeFile = toml::from_str(text.trim_start_matches('\u{feff}'))
+    let text = fs::read(path).and_then(|saved| Ok(text::decode(&saved).strict()?)).map_err(read)?;
+    let mut file: NodeFile = toml::from_str(&text)
         .map_err(|source| FileError::Parse { path: path.to_owned(), source: Box::new(source) })?;
     file.take_number(path)?;
     let base = fs::canonicalize(path).map_err(read)?.parent().map(Path::to_owned).unwrap_or_default();

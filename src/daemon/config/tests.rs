@@ -184,7 +184,7 @@ fn every_ordinary_form_of_the_file_is_read() {
     }
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("node.toml");
-    fs::write(&path, b"\xff\xfen\0").expect("written");
+    fs::write(&path, b"n\0").expect("written");
     assert!(load(&path).expect_err("UTF-16").to_string().contains("save it as UTF-8"));
 }
 

@@ -1,6 +1,6 @@
 //! Document of one backup, and its name. Versions without numbers of backups read it too, and skip the newer fields.
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, Read};
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
@@ -10,6 +10,7 @@ use time::{Date, Month, Time, UtcDateTime};
 use super::report::{BackupGap, GrowingFile};
 use super::settings::Settings;
 use super::unfold::Made;
+use crate::base::text::{self, Text};
 use crate::store::blocking::digests::open_regular;
 
 /// Version of the documents and of the mark.
@@ -139,14 +140,13 @@ impl Backup {
     }
 }
 
-/// Reads a JSON file. Editors on Windows put a byte order mark before the text.
+/// Reads a JSON file, which an editor may have saved.
 pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
-    let mut file = BufReader::new(open_regular(path)?);
-    let mark = "\u{feff}".as_bytes();
-    if file.fill_buf()?.starts_with(mark) {
-        file.consume(mark.len());
-    }
-    Ok(serde_json::from_reader(file)?)
+    let mut bytes = Vec::new();
+    open_regular(path)?.read_to_end(&mut bytes)?;
+    let Text { lossy, flaw } = text::decode(&bytes);
+    flaw.map_or(Ok(()), Err)?;
+    Ok(serde_json::from_str(&lossy)?)
 }
 
 /// Returns the name for a time.

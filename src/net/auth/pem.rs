@@ -6,6 +6,8 @@ use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
+use crate::base::text::decode;
+
 const ENCRYPTED: &str = "the key is encrypted; remove its passphrase with `openssl pkey`";
 /// Marks of texts that are mistaken for a certificate, each with its explanation.
 const NO_CERTIFICATES: [(&str, &str); 4] = [
@@ -36,12 +38,13 @@ pub(super) fn key(saved: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> 
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| explain(saved, &text, &error, &NO_KEYS))
 }
 
-/// Returns the text without the traces of editors. PEM is ASCII, so dropping other bytes undoes UTF-16 and removes
-/// byte order marks, also in the middle of joined files.
+/// Returns the text without the traces of editors. PEM is ASCII, so other characters do not count.
 fn plain(saved: &[u8]) -> Zeroizing<String> {
+    // The text between the sections may have any encoding.
+    let decoded = Zeroizing::new(decode(saved).lossy.into_owned());
     // A text that grew would leave a copy of the key behind.
-    let mut text = Zeroizing::new(String::with_capacity(2 * saved.len()));
-    for letter in saved.iter().filter(|byte| (1..128).contains(*byte)).map(|byte| char::from(*byte)) {
+    let mut text = Zeroizing::new(String::with_capacity(2 * decoded.len()));
+    for letter in decoded.chars().filter(|letter| ('\x01'..='\x7f').contains(letter)) {
         let begins_line = text.is_empty() || text.ends_with('\n');
         match letter {
             '\r' | '\n' => text.push('\n'),
@@ -65,14 +68,15 @@ fn explain(saved: &[u8], text: &str, error: &Error, marks: &[(&str, &'static str
         let damaged = "the PEM text is cut short, damaged or without its line breaks; copy it again";
         return if text.contains("4,ENCRYPTED") { ENCRYPTED } else { damaged };
     }
+    let unknown = match decode(saved).flaw {
+        Some(_) => "the file has bytes that are no text, and no PEM section of this kind; save it as UTF-8",
+        None => "the text has no PEM section of this kind",
+    };
     match (saved, text.as_bytes()) {
         (_, []) => "the text is empty",
         ([0x30, ..], _) if !saved.is_ascii() => "this is DER or PKCS #12; convert it to PEM with openssl",
         (_, [b'{', ..]) => "this is JSON; for the output of cfssl, `cfssljson -bare` writes the PEM files",
         _ if text.starts_with("LS0tLS1") => "this is PEM in base64; decode it with `base64 -d`",
-        _ => marks
-            .iter()
-            .find(|(mark, _)| text.contains(mark))
-            .map_or("the text has no PEM section of this kind", |(_, why)| why),
+        _ => marks.iter().find(|(mark, _)| text.contains(mark)).map_or(unknown, |(_, why)| why),
     }
 }

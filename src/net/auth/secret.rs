@@ -16,6 +16,7 @@ use zeroize::{Zeroize, Zeroizing};
 use super::plain::{PlainRule, is_remote};
 use super::tls::Tls;
 use crate::base::config::TlsMode;
+use crate::base::text;
 
 /// Bytes of a secret, equal to the strength of HMAC-SHA256.
 pub const SECRET_BYTES: usize = 32;
@@ -47,8 +48,8 @@ impl Secret {
     /// # Errors
     /// The reason why the text is not a secret, without the text itself.
     pub fn parse(text: &[u8]) -> Result<Self, SecretError> {
-        let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-        let characters = || text.iter().copied().filter(|character| !character.is_ascii_whitespace());
+        let text = Zeroizing::new(text::decode(text).lossy.into_owned());
+        let characters = || text.bytes().filter(|character| !character.is_ascii_whitespace());
         let found = characters().count();
         let mut plain = Zeroizing::new([0; HEX_CHARACTERS]);
         plain.iter_mut().zip(characters()).for_each(|(place, character)| *place = character);

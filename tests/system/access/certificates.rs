@@ -91,17 +91,17 @@ fn no_editor_changes_what_is_read_and_no_damage_shows_the_key() {
     for seed in Seeds::all_of(1..=100) {
         let mut draws = content(seed, 32).into_iter().map(usize::from);
         let mut draw = |count: usize| draws.next().expect("enough") % count;
-        let mut saved = Vec::new();
+        let mut joined = String::new();
         for text in &texts {
             let start = ["", "\u{feff}", "\nSubject: Zoë\n"][draw(3)];
             let line = ["\n", "\r\n", "\r", " \t\n", "\n    ", "\n\n", "\n\u{a0}"][draw(7)];
-            let text = format!("{start}{}{}", text.trim_end().replace('\n', line), ["", "\n"][draw(2)]);
-            match draw(3) {
-                0 => saved.extend(text.encode_utf16().flat_map(u16::to_le_bytes)),
-                1 => saved.extend(text.encode_utf16().flat_map(u16::to_be_bytes)),
-                _ => saved.extend(text.bytes()),
-            }
+            joined += &format!("{start}{}{}", text.trim_end().replace('\n', line), ["", "\n"][draw(2)]);
         }
+        let mut saved = match draw(3) {
+            0 => Vec::from_iter(joined.encode_utf16().flat_map(u16::to_le_bytes)),
+            1 => Vec::from_iter(joined.encode_utf16().flat_map(u16::to_be_bytes)),
+            _ => joined.into_bytes(),
+        };
         assert_eq!(read(&saved).as_ref(), Ok(&expected));
         let from = (draw(256) * 256 + draw(256)) % saved.len();
         saved.drain(from..saved.len().min(from + draw(40)));

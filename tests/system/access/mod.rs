@@ -12,4 +12,5 @@ mod plain;
 mod protocols;
 mod relay;
 mod rights;
+mod text_files;
 mod unused;

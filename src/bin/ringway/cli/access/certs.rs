@@ -17,6 +17,7 @@ use rcgen::{
 use ringway::NodeId;
 use ringway::admin::access::{CertificateRole, Certificates};
 use ringway::internal::replace_durably;
+use ringway::internal::text;
 use serde::Serialize;
 use time::OffsetDateTime;
 use x509_parser::extensions::GeneralName;
@@ -191,7 +192,7 @@ fn authority(dir: &Path) -> Result<Signer, Failure> {
         make_authority(&certificate, &key)?;
     }
     let unusable = |why: &dyn fmt::Display| Failure::new(Exit::Config, why).at(certificate.display());
-    let pair = KeyPair::from_pem(&String::from_utf8_lossy(&read_public(&key)?)).map_err(|_| {
+    let pair = KeyPair::from_pem(&text::decode(&read_public(&key)?).lossy).map_err(|_| {
         let why = "this is no supported key in PKCS #8 without a passphrase; convert it with `openssl pkey`";
         Failure::new(Exit::Config, why).at(key.display())
     })?;

@@ -14,7 +14,7 @@ pub(crate) const KEYS_FILE: &str = "s3-keys.toml";
 pub(crate) fn provide(path: &Path) -> Result<Key, Failure> {
     let wrong = |why: String| Failure::new(Exit::Config, why);
     let stored = path.exists().then(|| read_private("access keys", path)).transpose()?;
-    let stored = stored.map(|text| Keys::parse(&String::from_utf8_lossy(&text)));
+    let stored = stored.map(|saved| Keys::parse(&saved));
     let mut keys = stored.transpose().map_err(|why| wrong(why).at(path.display()))?.unwrap_or_default();
     let key =
         Key::of_environment().map_err(wrong)?.or(keys.key.first().cloned()).map_or_else(Key::random, Ok)?;

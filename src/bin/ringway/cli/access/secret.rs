@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use ringway::internal::text;
 use ringway::internal::{create_flushed, replace_durably};
 use serde::Serialize;
 
@@ -40,8 +41,7 @@ pub(crate) fn run(file: &Path, output: Output) -> Result<(), Failure> {
 pub(crate) fn new(path: &Path) -> Result<(), Failure> {
     let mut random = [0; 32];
     read_random(&mut random)?;
-    let mut text: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-    text.push('\n');
+    let text = hex::encode(random) + "\n";
     create_flushed(path, text.as_bytes(), 0o600).map_err(|error| {
         match error.kind() == io::ErrorKind::AlreadyExists {
             true => Failure::failed("the file exists and is kept; choose another name").at(path.display()),
@@ -57,7 +57,8 @@ pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), Failure> {
 
 /// Reads the token for an admin endpoint from a file that has one, or that has the secret from which it is derived.
 pub(crate) fn read_token(path: &Path) -> Result<String, Failure> {
-    let text = String::from_utf8(read_private("secret or token", path)?).unwrap_or_default();
+    let saved = read_private("secret or token", path)?;
+    let text = text::decode(&saved).lossy;
     if text.starts_with(TOKEN_START) { Ok(text.trim().to_owned()) } else { Ok(read_with_token(path)?.1) }
 }
 

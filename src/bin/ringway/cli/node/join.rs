@@ -14,6 +14,7 @@ use std::{fs, io};
 use clap::Args;
 use ringway::Engine;
 use ringway::admin::members::{Invitation, JoinToken};
+use ringway::internal::text;
 use ringway::internal::{attachment_of, sync_folder};
 
 use super::applicant::{Applicant, soon};
@@ -157,11 +158,13 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     let undecided = args.root.join(UNDECIDED);
     let is_again = undecided.exists();
     let given = read_private("token", &args.token_file).map_err(Failure::from).and_then(|bytes| {
-        let token = JoinToken::parse(&String::from_utf8_lossy(&bytes));
-        token.map_err(|error| Failure::new(Exit::Config, error).at(args.token_file.display()))
+        let wrong =
+            |why: &dyn std::fmt::Display| Failure::new(Exit::Config, why).at(args.token_file.display());
+        let token = text::decode(&bytes).strict().map_err(|flaw| wrong(&flaw))?;
+        JoinToken::parse(&token).map_err(|error| wrong(&error))
     });
     // A node that asks again has the secret, and its token may have expired meanwhile.
-    let own = |name| JoinToken::new(&fs::read_to_string(args.root.join(name)).ok()?, soon()).ok();
+    let own = |name| JoinToken::new(&text::decode(&fs::read(args.root.join(name)).ok()?).lossy, soon()).ok();
     let mut tokens: Vec<_> =
         [SECRET, PREVIOUS_SECRET].into_iter().filter(|_| is_again).filter_map(own).collect();
     match given {

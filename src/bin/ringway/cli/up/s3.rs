@@ -13,6 +13,8 @@ use crate::cli::access::secret::write_private;
 use crate::cli::process::exit::{Failure, at};
 use crate::cli::process::output::shell_word;
 
+use ringway::internal::text;
+
 /// File in the root with the variables.
 const VARIABLES_FILE: &str = "s3.env";
 
@@ -37,7 +39,9 @@ pub(super) fn configure(args: &Up, plan: &Plan, stop: &AtomicBool) -> Result<boo
         first => ports(first, 3 * count, stop)?.split_off(2 * count),
     };
     for local in lacking {
-        let text = fs::read_to_string(&local.config).map_err(at(&local.config))?;
+        let text = fs::read(&local.config)
+            .and_then(|saved| Ok(text::decode(&saved).strict()?))
+            .map_err(at(&local.config))?;
         let listen = free[local.node as usize - 1];
         write_durably(
             &local.config,
