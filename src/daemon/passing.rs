@@ -18,8 +18,7 @@ pub(super) fn passed_on(target: &str, body: String) -> Vec<u8> {
 
 /// Returns the bytes of an answer for another node: the status, and the content.
 pub(super) fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
-    let answer =
-        answer.and_then(|answer| answer.in_memory().map_err(unavailable)).unwrap_or_else(Answer::refusal);
+    let answer = answer.unwrap_or_else(Answer::refusal);
     [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
 }
 

@@ -21,8 +21,6 @@ use crate::shard::types::error::{LocateError, ViewError};
 use crate::shard::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
 use crate::shard::types::reply::Reply;
 use crate::shard::types::tail::GrowingEnd;
-use crate::store::blocking::cached::CachedPart;
-use crate::uring::open_files_max;
 
 /// Time in which a leader has to tell a backup what is committed. It covers an election.
 const LEADER_TIME: Nanos = Nanos::from_secs(5);
@@ -32,10 +30,6 @@ const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
 pub(crate) const APPENDED_BYTES_MAX: usize = FRAME_BODY_BYTES_MAX / 2;
 /// Largest number of segments that `append_segments` has the shard's core locate at once.
 pub(crate) const APPENDED_SEGMENTS_MAX: usize = 256;
-/// Largest number of segments that `cached_segments` opens. Each has a descriptor until it is sent.
-const CACHED_SEGMENTS_MAX: usize = 15;
-/// One such call takes at most this fraction of the limit of open files. The admin endpoint answers 64 at a time.
-const DESCRIPTORS_SHARE: usize = 512;
 
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
 /// later changes do not appear in it. Only a view from [`ShardAdmin::partial_view_from`] or
@@ -193,14 +187,6 @@ pub fn append_segments(view: &View, ids: Vec<SegmentId>, into: &mut Vec<u8>) {
             return into.truncate(before);
         }
     }
-}
-
-/// Returns the contents that `append_segments` would append to `used` bytes, as far as they are cached parts.
-#[must_use]
-pub fn cached_segments(view: &View, mut ids: Vec<SegmentId>, used: usize) -> Vec<CachedPart> {
-    ids.truncate(CACHED_SEGMENTS_MAX.min(open_files_max() / DESCRIPTORS_SHARE));
-    let cached = |one: &Located| CachedPart::new(open_verified(one).ok()?, 0, one.bytes as usize).ok();
-    locate_fitting(view, ids, used).iter().map_while(cached).collect()
 }
 
 /// Locates the first segments, as far as they fit after `used` bytes.

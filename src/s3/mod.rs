@@ -49,6 +49,7 @@ mod record;
 mod relay;
 mod route;
 mod rules;
+pub(crate) mod runtime;
 mod sender;
 mod server;
 mod spelling;

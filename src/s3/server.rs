@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
@@ -15,7 +15,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -28,6 +27,7 @@ use super::long_answer::by_task;
 use super::places::{CONNECTIONS_MAX, Place, Places};
 use super::readiness::Readiness;
 use super::rules::Rules;
+use super::runtime::{STOP_TIME, start_runtime};
 use super::sender::{Connection, Sender};
 use super::{figures, probes, tls};
 use crate::base::job::Job;
@@ -46,8 +46,6 @@ const IDLE_TIME: Duration = Duration::from_secs(620);
 const PAUSE_MILLIS: u32 = 300_000;
 /// Time for which the rest of a refused body is read, so that the client gets the answer and not a reset.
 const LINGER: Duration = Duration::from_secs(2);
-/// Time for the requests in progress when the node stops.
-const STOP_TIME: Duration = Duration::from_secs(5);
 /// Interval at which freed memory goes back to the system.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -86,7 +84,7 @@ impl Server {
         }
         let most = THREADS_MAX.max(engine.config().cores.count.into());
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(most));
-        let (job, runtime) = start_runtime(threads)?;
+        let (job, runtime) = start_runtime("ringway-s3", threads)?;
         let listen = rules.settings.listen;
         let entered = runtime.enter();
         let socket = if listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -153,26 +151,6 @@ impl Drop for Server {
             tracing::warn!(target: LOG_TARGET, connections, "the stop cuts connections of S3 off");
         }
     }
-}
-
-/// Starts a runtime, and the job that owns it. Its shutdown blocks, which panics inside the runtime of an embedder.
-fn start_runtime(threads: usize) -> io::Result<(Job, Handle)> {
-    let (sender, started) = mpsc::sync_channel(1);
-    let job = Job::spawn("ringway-runtime", move |signal| {
-        let built = Builder::new_multi_thread()
-            .worker_threads(threads)
-            .thread_name("ringway-s3")
-            .enable_all()
-            .build();
-        let runtime = match built {
-            Ok(runtime) => runtime,
-            Err(error) => return drop(sender.send(Err(error))),
-        };
-        drop(sender.send(Ok(runtime.handle().clone())));
-        while signal.sleep(Duration::MAX) {}
-        runtime.shutdown_timeout(STOP_TIME);
-    })?;
-    Ok((job, started.recv().map_err(io::Error::other)??))
 }
 
 /// Function by which the allocator of the process gives the freed memory of the calling thread back.

@@ -73,8 +73,7 @@ pub use join::join_in_groups;
 pub(crate) use kernel::syncfs_reports_errors;
 pub(crate) use kernel::{
     AccessRules, Acl, Inheritance, block_broken_pipe, drop_cached, flush_mappings, has_journal,
-    has_true_direct_io, has_writers, is_cached, is_on_ext4_or_xfs, is_on_plain_disk, open_files_max,
-    sync_each,
+    has_true_direct_io, has_writers, is_on_ext4_or_xfs, is_on_plain_disk, open_files_max, sync_each,
 };
 pub use kernel::{
     FirstName, Foreground, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,

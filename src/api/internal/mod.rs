@@ -24,7 +24,7 @@ pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
 pub use crate::handles::serving::{fitness, hand_leads_over};
 pub use crate::handles::uploads::{Joined, Uploads};
-pub use crate::handles::view::{append_segments, cached_segments};
+pub use crate::handles::view::append_segments;
 pub use crate::net::auth::UnstatedLinks;
 pub use crate::net::auth::{signer, signer_of};
 pub use crate::node::fitness::Fitness;
@@ -42,7 +42,6 @@ pub use crate::shard::types::lookup::{FindCursor, FoundSegments};
 pub use crate::shard::types::upload_record::UploadRecord;
 pub use crate::state::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::state::growing_rules::is_log_file;
-pub use crate::store::blocking::cached::CachedPart;
 pub use crate::store::blocking::imported::ImportWriter;
 pub use crate::store::blocking::new_file::{
     create_flushed, replace_durably, replace_flushed, sync_folder, write_anew,

@@ -15,9 +15,8 @@ use crate::base::ids::{SegmentId, ShardId};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::daemon::http::{Refusal, invalid, not_found, unavailable};
 use crate::handles::engine::Engine;
-use crate::handles::view::{append_segments, cached_segments};
+use crate::handles::view::append_segments;
 use crate::shard::types::error::LocateError;
-use crate::store::blocking::cached::CachedPart;
 use crate::store::blocking::segment_chunks::SegmentChunks;
 use crate::uring::block_on;
 
@@ -102,21 +101,12 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
     let left = segment.bytes.checked_sub(offset).filter(|left| *left > 0);
     let left = left.ok_or_else(|| invalid("the segment has fewer chunks"))?;
     let bytes = usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES);
-    match CachedPart::new(segment.file, offset, bytes) {
-        Ok(first) => {
-            let mut parts = vec![first];
-            parts.extend(view.map_or_else(Vec::new, |view| cached_segments(&view, further, bytes)));
-            Ok(Bytes { bytes: Vec::new(), parts })
-        }
-        Err(file) => {
-            let mut content = vec![0; bytes];
-            file.read_exact_at(&mut content, offset).map_err(unavailable)?;
-            if let Some(view) = &view {
-                append_segments(view, further, &mut content);
-            }
-            Ok(content.into())
-        }
+    let mut content = vec![0; bytes];
+    segment.file.read_exact_at(&mut content, offset).map_err(unavailable)?;
+    if let Some(view) = &view {
+        append_segments(view, further, &mut content);
     }
+    Ok(content.into())
 }
 
 fn refused(error: LocateError) -> Refusal {

@@ -61,10 +61,7 @@ impl Admin {
         Figures::tell_endpoint(&engine, address);
         let shared = Shared { views: Views::default(), gatherer: Gatherer::start(&engine)?, engine, access };
         let expiry = shared.views.start_expiry()?;
-        let serve = move |request: Result<&mut Request<'_>, _>| match request {
-            Ok(request) => shared.answer(request),
-            Err(refusal) => Answer::refusal(refusal),
-        };
+        let serve = move |request: &mut Request| shared.answer(request);
         let server = Server::start(address, names, move || rules.rules().tls, serve)?;
         Ok(Self { server, _expiry_of_views: expiry })
     }
@@ -76,7 +73,7 @@ impl Admin {
 }
 
 impl Shared {
-    fn answer(&self, request: &mut Request<'_>) -> Answer {
+    fn answer(&self, request: &mut Request) -> Answer {
         let (path, _) = split_target(request.target());
         let is_asked = |route: &&Entry| route.path == path && route.method.name() == request.method();
         let Some(route) = TABLE.iter().find(is_asked) else { return without_route(path) };
@@ -91,7 +88,7 @@ impl Shared {
         })
     }
 
-    fn call(&self, route: &Entry, request: &mut Request<'_>) -> Result<Answer, Refusal> {
+    fn call(&self, route: &Entry, request: &mut Request) -> Result<Answer, Refusal> {
         let text = match route.method {
             Method::Get => split_target(request.target()).1.to_owned(),
             Method::Post => request.body()?,

@@ -7,7 +7,6 @@ use super::tails::TailHead;
 use crate::daemon::http::{Answer, Refusal, json, parse};
 use crate::daemon::metrics;
 use crate::daemon::page::PAGE_TYPE;
-use crate::store::blocking::cached::CachedPart;
 
 /// Format of the body of a `POST`, or of the query of a `GET`.
 pub trait BodyFormat: Sized {
@@ -67,15 +66,12 @@ impl BodyFormat for NoBody {
 
 /// Content of files.
 pub struct Bytes {
-    /// Bytes in memory. A client has all of them here.
     pub bytes: Vec<u8>,
-    /// Parts of files that the node sends after these.
-    pub(super) parts: Vec<CachedPart>,
 }
 
 impl From<Vec<u8>> for Bytes {
     fn from(bytes: Vec<u8>) -> Self {
-        Self { bytes, parts: Vec::new() }
+        Self { bytes }
     }
 }
 
@@ -83,7 +79,7 @@ impl AnswerFormat for Bytes {
     const CONTENT_TYPE: &'static str = Answer::BYTES;
 
     fn encode(self) -> Answer {
-        Answer { parts: self.parts, ..Answer::content(self.bytes) }
+        Answer::content(self.bytes)
     }
 
     fn decode(bytes: Vec<u8>) -> Result<Self, serde_json::Error> {

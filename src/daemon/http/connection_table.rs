@@ -1,130 +1,138 @@
 //! Table of the admin endpoint's connections. Their number is limited. If the table is full, a new connection replaces
 //! the oldest one that still sends its request, or else the oldest one that reads its answer slowly.
 
-use std::collections::BTreeMap;
-use std::net::{Shutdown, TcpStream};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 
+/// Age before which no connection is replaced. In a burst of clients, their requests have not been read yet.
+const READING_GRACE: Duration = Duration::from_millis(50);
 /// Time for which an answer is sent although its permit is needed, or the server stops.
 const SENDING_GRACE: Duration = Duration::from_secs(5);
-/// Interval at which a stopping server looks for answers whose grace is over.
+/// Interval at which a stopping server polls for answers whose grace is over.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Phase of a connection.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Phase {
-    /// The client still sends its request. The connection may be closed in favour of another.
+    /// The head of the request has not come yet.
+    Opening,
+    /// The client sends its body, or has its answer. The connection may be closed in favour of another.
     Reading,
     /// The request is complete. The connection stays while its answer is made.
     Answering,
-    /// The answer is being sent since this time. After `SENDING_GRACE`, the connection may be closed.
-    Sending(Instant),
-    /// The socket was shut down. The thread ends at its next access to the socket.
-    Shut,
-}
-
-struct Place {
-    stream: Arc<TcpStream>,
-    phase: Phase,
-}
-
-impl Place {
-    fn is_closable(&self) -> bool {
-        match self.phase {
-            Phase::Reading => true,
-            Phase::Sending(since) => since.elapsed() >= SENDING_GRACE,
-            Phase::Answering | Phase::Shut => false,
-        }
-    }
-}
-
-#[derive(Default)]
-struct Places {
-    next: u64,
-    is_stopping: bool,
-    /// Connections by age.
-    taken: BTreeMap<u64, Place>,
+    /// The answer is being sent. After `SENDING_GRACE`, the connection may be closed.
+    Sending { since: Instant, deadline: Instant },
+    /// The connection has to end.
+    Closed,
 }
 
 /// Table of the open connections.
 pub(super) struct Table {
-    capacity: usize,
-    places: Mutex<Places>,
-    freed: Condvar,
+    capacity: u32,
+    free: Arc<Semaphore>,
+    /// Connections by age.
+    permits: Vec<Weak<Permit>>,
+}
+
+/// Entry of a connection in the table. A handler that outlasts its connection keeps it.
+pub(super) struct Permit {
+    accepted: Instant,
+    phase: watch::Sender<Phase>,
+    _slot: OwnedSemaphorePermit,
 }
 
 impl Table {
     /// Returns a table for this number of connections.
-    pub(super) fn new(capacity: usize) -> Self {
-        Self { capacity, places: Mutex::default(), freed: Condvar::new() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Places> {
-        self.places.lock()
+    pub(super) fn new(capacity: u32) -> Self {
+        Self { capacity, free: Arc::new(Semaphore::new(capacity as usize)), permits: Vec::new() }
     }
 
     /// Returns a permit for a new connection. If none is free, another connection is closed. Returns `None` if no
     /// connection may be closed.
-    pub(super) fn admit(&self, stream: &Arc<TcpStream>) -> Option<Permit<'_>> {
-        let mut places = self.lock();
-        while places.taken.len() >= self.capacity {
-            if places.taken.values().all(|place| place.phase != Phase::Shut) {
-                let closable = places.taken.values_mut().filter(|place| place.is_closable());
-                shut(closable.min_by_key(|place| place.phase != Phase::Reading)?);
-            }
-            self.freed.wait(&mut places);
-        }
-        let id = places.next;
-        places.next += 1;
-        places.taken.insert(id, Place { stream: Arc::clone(stream), phase: Phase::Reading });
-        Some(Permit { table: self, id, stream: Arc::clone(stream) })
+    pub(super) async fn admit(&mut self) -> Option<Arc<Permit>> {
+        self.permits.retain(|permit| permit.strong_count() > 0);
+        let oldest = self.open().next().map_or_else(Instant::now, |permit| permit.accepted);
+        let slot = || Arc::clone(&self.free).acquire_owned();
+        let slot = match timeout_at(oldest + READING_GRACE, slot()).await {
+            Ok(slot) => slot,
+            Err(_) if self.close_one() || self.free.available_permits() > 0 => slot().await,
+            Err(_) => return None,
+        };
+        let phase = watch::Sender::new(Phase::Opening);
+        let permit = Arc::new(Permit { accepted: Instant::now(), phase, _slot: slot.ok()? });
+        self.permits.push(Arc::downgrade(&permit));
+        Some(permit)
     }
 
     /// Closes each connection as soon as its phase allows that, and waits until all have ended.
-    pub(super) fn stop(&self) {
-        let mut places = self.lock();
-        places.is_stopping = true;
-        while !places.taken.is_empty() {
-            places.taken.values_mut().filter(|place| place.is_closable()).for_each(shut);
-            self.freed.wait_for(&mut places, STOP_INTERVAL);
+    pub(super) async fn stop(self) {
+        loop {
+            self.open().for_each(|permit| _ = permit.close_if(|phase| phase.reads() || phase.sends_slowly()));
+            if timeout(STOP_INTERVAL, self.free.acquire_many(self.capacity)).await.is_ok() {
+                return;
+            }
         }
     }
-}
 
-fn shut(place: &mut Place) {
-    place.phase = Phase::Shut;
-    if let Err(error) = place.stream.shutdown(Shutdown::Both) {
-        tracing::debug!(%error, "an asker was gone already");
+    fn close_one(&self) -> bool {
+        self.open().any(|permit| permit.close_if(Phase::reads))
+            || self.open().any(|permit| permit.close_if(Phase::sends_slowly))
+    }
+
+    fn open(&self) -> impl Iterator<Item = Arc<Permit>> {
+        self.permits.iter().filter_map(Weak::upgrade)
     }
 }
 
-/// Entry of a connection in the table, until the permit is dropped.
-pub(super) struct Permit<'a> {
-    table: &'a Table,
-    id: u64,
-    pub(super) stream: Arc<TcpStream>,
-}
-
-impl Permit<'_> {
+impl Permit {
     /// Enters a phase. Returns false if the connection must end at once.
-    pub(super) fn enter(&self, phase: Phase) -> bool {
-        let mut places = self.table.lock();
-        let is_let = phase != Phase::Reading || !places.is_stopping;
-        let place = places.taken.get_mut(&self.id).expect("a permit has its place until it is dropped");
-        if !is_let || place.phase == Phase::Shut {
-            return false;
+    pub(super) fn enter(&self, next: Phase) -> bool {
+        self.change_if(|phase| phase != Phase::Closed, next)
+    }
+
+    /// Returns the time at which the connection began.
+    pub(super) fn accepted(&self) -> Instant {
+        self.accepted
+    }
+
+    /// Ends when the connection is closed, when no head has come by `head_deadline`, or when the answer is overdue.
+    pub(super) async fn until_lost(&self, head_deadline: Instant) {
+        let mut phases = self.phase.subscribe();
+        loop {
+            let phase = *phases.borrow_and_update();
+            let deadline = match phase {
+                Phase::Opening => head_deadline,
+                Phase::Sending { deadline, .. } => deadline,
+                Phase::Reading | Phase::Answering => {
+                    phases.changed().await.expect("the permit has the sender");
+                    continue;
+                }
+                Phase::Closed => return,
+            };
+            if timeout_at(deadline, phases.changed()).await.is_err() {
+                self.close_if(|present| present == phase);
+            }
         }
-        place.phase = phase;
-        true
+    }
+
+    fn close_if(&self, is_closable: impl FnOnce(Phase) -> bool) -> bool {
+        self.change_if(is_closable, Phase::Closed)
+    }
+
+    fn change_if(&self, holds: impl FnOnce(Phase) -> bool, next: Phase) -> bool {
+        self.phase.send_if_modified(|phase| holds(*phase).then(|| *phase = next).is_some())
     }
 }
 
-impl Drop for Permit<'_> {
-    fn drop(&mut self) {
-        self.table.lock().taken.remove(&self.id);
-        self.table.freed.notify_all();
+impl Phase {
+    fn reads(self) -> bool {
+        matches!(self, Self::Opening | Self::Reading)
+    }
+
+    fn sends_slowly(self) -> bool {
+        matches!(self, Self::Sending { since, .. } if since.elapsed() >= SENDING_GRACE)
     }
 }

@@ -1,11 +1,8 @@
 //! Answers, and the JSON documents in requests and answers.
 
-use std::io;
-
 use serde::{Deserialize, Serialize};
 
-use super::refusal::{self, invalid};
-use crate::store::blocking::cached::CachedPart;
+use super::refusal::{Refusal, invalid};
 
 /// Version of every JSON document. New fields do not change it. Fields are never removed, and keep their meaning.
 const VERSION: u32 = 1;
@@ -31,12 +28,9 @@ pub fn json<T: Serialize>(body: T) -> String {
     serde_json::to_string(&Document::of(body)).expect("plain values serialise")
 }
 
-pub fn parse<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, refusal::Refusal> {
+pub fn parse<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, Refusal> {
     serde_json::from_str(body).map_err(|error| invalid(error.to_string()))
 }
-
-/// Status code and reason with which the server itself refuses a request.
-pub(super) type Refusal = (u16, String);
 
 /// Answer to a request.
 pub struct Answer {
@@ -45,8 +39,6 @@ pub struct Answer {
     pub text: String,
     /// Bytes after the text.
     pub bytes: Vec<u8>,
-    /// Parts of files after these bytes.
-    pub parts: Vec<CachedPart>,
     /// Methods that the target supports, if the request used another one.
     pub allow: Option<&'static str>,
 }
@@ -59,7 +51,7 @@ impl Answer {
 
     /// Returns an answer with a JSON document.
     pub fn json(code: u16, text: String) -> Self {
-        Self { code, content_type: Self::JSON, text, bytes: Vec::new(), parts: Vec::new(), allow: None }
+        Self { code, content_type: Self::JSON, text, bytes: Vec::new(), allow: None }
     }
 
     /// Returns an answer with the content of a file.
@@ -67,15 +59,7 @@ impl Answer {
         Self { content_type: Self::BYTES, bytes, ..Self::json(200, String::new()) }
     }
 
-    /// Returns the same answer with the parts of files among its bytes.
-    pub(crate) fn in_memory(mut self) -> io::Result<Self> {
-        self.bytes.reserve_exact(self.parts.iter().map(CachedPart::bytes).sum());
-        self.parts.drain(..).try_for_each(|part| part.append_to(&mut self.bytes))?;
-        Ok(self)
-    }
-
-    pub(crate) fn refusal(refusal: impl Into<refusal::Refusal>) -> Self {
-        let refusal = refusal.into();
+    pub(crate) fn refusal(refusal: Refusal) -> Self {
         Self::json(refusal.status, json(refusal.body()))
     }
 }

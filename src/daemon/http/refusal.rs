@@ -91,12 +91,6 @@ impl Display for Refusal {
     }
 }
 
-impl From<super::document::Refusal> for Refusal {
-    fn from(refusal: super::document::Refusal) -> Self {
-        Self::new(refusal.0, refusal.1)
-    }
-}
-
 pub(crate) fn invalid(reason: impl Reason) -> Refusal {
     Refusal::new(400, reason)
 }

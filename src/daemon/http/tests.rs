@@ -2,11 +2,17 @@
 
 #![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
 
-use std::sync::Mutex;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::thread;
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use support::wait::until;
 
+use super::super::connection::{HEAD_BYTES_MAX, HEADERS_MAX};
+use super::super::request::{REQUEST_TIME, STALL_TIME, extended};
 use super::*;
 use crate::net::auth::Certificates;
 
@@ -16,21 +22,37 @@ fn get(headers: &str) -> String {
     format!("GET /livez HTTP/1.1\r\n{headers}\r\n")
 }
 
+/// Returns the status with which a server answers, if it may be named as `node-1.example`.
+fn status(request: &str) -> u16 {
+    let names = vec!["node-1.example".to_owned()];
+    let serve = |request: &mut Request| Answer::json(200, request.target().to_owned());
+    let server = Server::start(([127, 0, 0, 1], 0).into(), names, || None, serve).expect("a port is free");
+    let answer = asked(server.address(), request);
+    answer.get(9..12).and_then(|code| code.parse().ok()).expect(&answer)
+}
+
 #[track_caller]
 fn refused(head: &str, code: u16) {
-    assert_eq!(parse(head.as_bytes(), &[]).expect_err(head).0, code, "{head}");
+    assert_eq!(status(head), code, "{head}");
 }
 
 #[test]
-fn a_partial_head_is_awaited_and_the_body_begins_after_it() {
-    let whole = format!("{TOKEN}Content-Length: 3\r\n\r\nabc");
-    let end = whole.len() - 3;
-    for count in 0..end {
-        assert!(parse(&whole.as_bytes()[..count], &[]).expect("so far").is_none(), "{count}");
-    }
-    let (head, count) = parse(whole.as_bytes(), &[]).expect("good").expect("all there");
-    assert_eq!((head.method.as_str(), head.target.as_str(), head.length), ("POST", "/v1/change", 3));
-    assert_eq!((head.authorization.as_deref(), count), (Some("Bearer x"), end));
+fn a_request_may_come_in_pieces_and_its_client_may_end_its_direction() {
+    let serve = |request: &mut Request| {
+        let body = request.body().expect("it comes");
+        let token = request.authorization().unwrap_or_default();
+        Answer::json(200, format!("{} {} {token} {body}", request.method(), request.target()))
+    };
+    let server =
+        Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), || None, serve).expect("a port is free");
+    let mut stream = TcpStream::connect(server.address()).expect("it listens");
+    stream.set_nodelay(true).expect("set");
+    let request =
+        TOKEN.replace("/v1/change", "http://10.0.0.1:7500/v1/change?a=b") + "Content-Length: 3\r\n\r\nabc";
+    request.bytes().for_each(|byte| stream.write_all(&[byte]).expect("it takes it"));
+    stream.shutdown(Shutdown::Write).expect("ended");
+    let answer = io::read_to_string(stream).expect("it answers");
+    assert!(answer.ends_with("\r\n\r\nPOST /v1/change?a=b Bearer x abc"), "{answer}");
 }
 
 #[test]
@@ -38,14 +60,14 @@ fn lengths_that_are_missing_too_great_or_no_numbers_are_refused_before_a_body() 
     refused(&format!("{TOKEN}\r\n"), 411);
     refused(&format!("{TOKEN}Transfer-Encoding: chunked\r\n\r\n"), 501);
     refused(&format!("{TOKEN}Transfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n"), 501);
-    for length in ["4194305", "17592186044416", "99999999999999999999999999"] {
+    for length in ["4194305", "17592186044416"] {
         refused(&format!("{TOKEN}Content-Length: {length}\r\n\r\n"), 413);
     }
-    for length in ["", "-1", "+1", "0x1", "1, 1", "1 1"] {
+    for length in ["", "-1", "+1", "0x1", "1, 1", "1 1", "99999999999999999999999999"] {
         refused(&format!("{TOKEN}Content-Length: {length}\r\n\r\n"), 400);
     }
-    refused(&format!("{TOKEN}Content-Length: 1\r\nContent-Length: 1\r\n\r\n"), 400);
-    assert!(parse(format!("{TOKEN}Content-Length: 4194304\r\n\r\n").as_bytes(), &[]).is_ok());
+    refused(&format!("{TOKEN}Content-Length: 1\r\nContent-Length: 2\r\n\r\n"), 400);
+    assert_eq!(status(&format!("{TOKEN}Content-Length: 4194304\r\n\r\n")), 200);
 }
 
 #[test]
@@ -64,7 +86,7 @@ fn only_an_address_or_localhost_is_a_host_and_pages_are_not_answered() {
     let good =
         ["127.0.0.1", "127.0.0.1:80", "10.1.2.3:65535", "[::1]", "[fe80::1]:80", "localhost", "LOCALHOST:1"];
     for host in good {
-        assert!(parse(get(&format!("Host: {host}\r\n")).as_bytes(), &[]).is_ok(), "{host}");
+        assert_eq!(status(&get(&format!("Host: {host}\r\n"))), 200, "{host}");
     }
     let bad = [
         "",
@@ -87,31 +109,24 @@ fn only_an_address_or_localhost_is_a_host_and_pages_are_not_answered() {
     refused(&get("Host: 127.0.0.1\r\nOrigin: null\r\n"), 403);
     refused(&get(""), 400);
     refused(&get("Host: 127.0.0.1\r\nHost: evil.example\r\n"), 400);
-    assert!(parse(b"GET /livez HTTP/1.0\r\n\r\n", &[]).is_ok(), "HTTP/1.0 knows no hosts");
+    assert_eq!(status("GET /livez HTTP/1.0\r\n\r\n"), 200, "HTTP/1.0 knows no hosts");
 }
 
 #[test]
 fn a_name_that_the_operator_allows_is_a_host_and_a_target_may_have_its_own() {
-    let names = ["node-1.example".to_owned()];
     for host in ["node-1.example", "NODE-1.example:7500"] {
-        assert!(parse(get(&format!("Host: {host}\r\n")).as_bytes(), &names).is_ok(), "{host}");
+        assert_eq!(status(&get(&format!("Host: {host}\r\n"))), 200, "{host}");
     }
     for host in ["node-2.example", "x.node-1.example", "node-1.example.evil:80"] {
-        assert!(parse(get(&format!("Host: {host}\r\n")).as_bytes(), &names).is_err(), "{host}");
+        assert_eq!(status(&get(&format!("Host: {host}\r\n"))), 403, "{host}");
     }
-    let absolute = |host: &str| {
-        let head = format!("GET http://{host}/v1/status?a=b HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
-        parse(head.as_bytes(), &names).map(|whole| whole.expect("all there").0.target)
-    };
-    assert_eq!(absolute("10.0.0.1:7500"), Ok("/v1/status?a=b".to_owned()));
-    assert!(absolute("evil.example").is_err(), "its host counts before the header");
+    let absolute = |host| status(&format!("GET http://{host}/v1/status HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"));
+    assert_eq!(absolute("10.0.0.1:7500"), 200);
+    assert_eq!(absolute("evil.example"), 403, "its host counts before the header");
 }
 
-fn echo(request: Result<&mut Request<'_>, Refusal>) -> Answer {
-    match request.and_then(Request::body) {
-        Ok(body) => Answer::json(200, body),
-        Err((code, why)) => Answer::json(code, why),
-    }
+fn echo(request: &mut Request) -> Answer {
+    request.body().map_or_else(Answer::refusal, |body| Answer::json(200, body))
 }
 
 fn serving(address: SocketAddr) -> Server {
@@ -176,21 +191,18 @@ fn a_busy_server_refuses_new_clients_and_a_stop_completes_its_answers() {
     let barrier = Arc::new(Mutex::new(()));
     let counted = Arc::clone(&began);
     let closed = Arc::clone(&barrier);
-    let serve = move |request: Result<&mut Request<'_>, Refusal>| {
-        if let Err((code, why)) = request {
-            return Answer::json(code, why);
-        }
-        *counted.lock().expect("the lock is sound") += 1;
+    let serve = move |_: &mut Request| {
+        *counted.lock() += 1;
         drop(closed.lock());
         Answer::json(200, "late".to_owned())
     };
     let server =
         Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), || None, serve).expect("a port is free");
     let address = server.address();
-    let held = barrier.lock().expect("the lock is sound");
+    let held = barrier.lock();
     let one = move |_| thread::spawn(move || asked(address, &get("Host: localhost\r\n")));
     let askers: Vec<_> = (0..64).map(one).collect();
-    while *began.lock().expect("the lock is sound") < 64 {
+    while *began.lock() < 64 {
         thread::sleep(Duration::from_millis(5));
     }
     let answer = asked(address, &get("Host: localhost\r\n"));
@@ -259,20 +271,18 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
     let (tls, client) = both_ends();
     let barrier = Arc::new((Mutex::new(0), Mutex::new(())));
     let theirs = Arc::clone(&barrier);
-    let serve = move |request: Result<&mut Request<'_>, Refusal>| {
-        if request.is_ok() {
-            *theirs.0.lock().expect("no handler panics") += 1;
-            drop(theirs.1.lock());
-        }
+    let serve = move |request: &mut Request| {
+        *theirs.0.lock() += 1;
+        drop(theirs.1.lock());
         echo(request)
     };
     let server = Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), move || Some(Arc::clone(&tls)), serve);
     let server = server.expect("a port is free");
     thread::scope(|scope| {
-        let _held = barrier.1.lock().expect("no handler panics");
+        let _held = barrier.1.lock();
         for count in 1..=CONNECTIONS_MAX {
             scope.spawn(|| asked_with_tls(server.address(), &client));
-            until("the handler runs", || *barrier.0.lock().expect("no handler panics") == count);
+            until("the handler runs", || *barrier.0.lock() == count);
         }
         let _silent: Vec<_> = (0..2 * REFUSED_MAX).map(|_| TcpStream::connect(server.address())).collect();
         let answer = asked_with_tls(server.address(), &client);
@@ -280,54 +290,36 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
     });
 }
 
-/// The parts exceed the buffers of a connection, so the kernel takes each one in several calls.
 #[test]
-fn parts_of_files_follow_the_bytes_with_and_without_tls() {
-    let program = std::env::current_exe().expect("this test");
-    let file = tempfile::NamedTempFile::new_in(program.parent().expect("it has a folder")).expect("made");
-    let content = String::from_iter((0..LARGE_BYTES / 8).map(|number| format!("{number:07} ")));
-    std::fs::write(&file, &content).expect("written");
-    let path = file.path().to_owned();
-    let part =
-        move |offset, bytes| CachedPart::new(std::fs::File::open(&path).expect("there"), offset, bytes);
-    assert!(part(0, 100).is_err() && part(LARGE_BYTES as u64, 1 << 20).is_err());
-    if part(0, LARGE_BYTES).is_err() {
-        return support::skip("the kernel does not tell what the page cache has");
-    }
-    let serve = move |_: Result<&mut Request<'_>, Refusal>| Answer {
-        parts: Vec::from([part(5, LARGE_BYTES - 5), part(0, 70_001)].map(|part| part.expect("cached"))),
-        ..Answer::content(b"first".to_vec())
-    };
-    let (tls, client) = both_ends();
-    let address = ([127, 0, 0, 1], 0).into();
-    let plain = Server::start(address, Vec::new(), || None, serve.clone()).expect("a port is free");
-    let encrypted = Server::start(address, Vec::new(), move || Some(Arc::clone(&tls)), serve).expect("free");
-    let mut socket = TcpStream::connect(plain.address()).expect("it listens");
-    let mut answer = String::new();
-    socket.write_all(get("Host: localhost\r\n").as_bytes()).expect("sent");
-    socket.read_to_string(&mut answer).expect("it answers");
-    let expected = ["first", &content[5..], &content[..70_001]].concat();
-    for answer in [answer, asked_with_tls(encrypted.address(), &client)] {
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
-        assert!(
-            head.contains(&format!("Content-Length: {}\r\n", expected.len())) && body == expected,
-            "{head}"
-        );
-    }
+fn a_plain_client_of_a_port_with_tls_is_told_so() {
+    let (tls, _) = both_ends();
+    let server = Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), move || Some(Arc::clone(&tls)), echo);
+    let answer = asked(server.as_ref().expect("a port is free").address(), &get("Host: localhost\r\n"));
+    assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("use https"), "{answer}");
+}
+
+#[test]
+fn a_server_starts_and_stops_in_a_task_of_another_runtime_and_frees_its_port() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    runtime.block_on(async {
+        let address = serving(([127, 0, 0, 1], 0).into()).address();
+        let server = serving(address);
+        assert!(asked(server.address(), &get("Host: localhost\r\n")).starts_with("HTTP/1.1 200 "));
+    });
 }
 
 #[test]
 fn progress_extends_a_deadline_up_to_the_stall_time() {
-    let begun = Instant::now();
+    let begun = tokio::time::Instant::now();
     assert_eq!(extended(begun, 8 << 10), begun + Duration::from_secs(2));
-    assert!(extended(begun, 4 << 20) <= Instant::now() + STALL_TIME);
+    assert!(extended(begun, 4 << 20) <= tokio::time::Instant::now() + STALL_TIME);
 }
 
 /// Size of an answer that does not fit into the buffers of a connection.
 const LARGE_BYTES: usize = 8 << 20;
 
 fn serving_much() -> Server {
-    let serve = |request: Result<&mut Request<'_>, Refusal>| {
+    let serve = |request: &mut Request| {
         let answer = echo(request);
         Answer { bytes: vec![b'x'; if answer.code == 200 { LARGE_BYTES } else { 0 }], ..answer }
     };

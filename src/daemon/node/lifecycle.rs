@@ -60,7 +60,7 @@ struct Parts {
 
 /// Starts a node, reports its handles, and shuts it down when `stop` ends.
 pub(super) fn run(options: Options, report: &SyncSender<Started>, stop: Reply<()>) -> Result<(), Error> {
-    // The endpoints write to sockets by writev(2) and sendfile(2), and a program in C dies of their signal.
+    // The endpoints write to sockets by writev(2), and a program in C dies of its signal.
     block_broken_pipe();
     let has_engine = options.has_engine;
     let on_progress = options.on_shutdown_progress;

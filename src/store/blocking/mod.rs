@@ -7,11 +7,10 @@
 //! - `staging` writes and verifies the files in groups. `direct` moves their bytes past the page cache.
 //! - `tree_copy` lands a whole tree in a new directory, and resumes an interrupted copy.
 //! - `digests` hashes files, and `segment_chunks` verifies parts of them. `imported` hashes the files of an import.
-//! - `cached` sends parts of files from the page cache. `cut_folder` recognises a directory with cuts.
+//! - `cut_folder` recognises a directory with cuts.
 //! - `new_file` creates small files, and replaces them by a landing, and `paths` takes relative paths apart.
 //! - `mounts` reads the table of mounts.
 
-pub(crate) mod cached;
 pub(crate) mod cut_folder;
 pub(crate) mod digests;
 pub(crate) mod direct;

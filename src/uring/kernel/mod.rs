@@ -44,7 +44,7 @@ pub(crate) use descriptors::most as open_files_max;
 pub use descriptors::raise_open_files;
 pub use error::RingError;
 pub(crate) use mapped::{flush_mappings, has_writers, is_on_ext4_or_xfs, is_on_plain_disk};
-pub(crate) use page_cache::{drop_cached, has_true_direct_io, is_cached};
+pub(crate) use page_cache::{drop_cached, has_true_direct_io};
 pub use process_group::{Foreground, ProcessGroup, ignore_terminal_stops};
 pub use ring::KernelRing;
 pub(crate) use send_file::block_broken_pipe;

@@ -1,9 +1,8 @@
 //! State of a file in the page cache, by cachestat(2), and the ways past the cache. See kernel-notes/mappings.md and
 //! kernel-notes/direct-io.md.
 
-use std::fs::File;
 use std::num::NonZeroU64;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 
 use rustix::fs::{Advice, AtFlags, Statx, StatxFlags, fadvise, statx};
 
@@ -34,11 +33,6 @@ struct CacheFacts {
 pub(super) fn resident(raw: i32, offset: u64, bytes: u64) -> Result<usize, Errno> {
     let cached = facts(raw, offset, bytes)?.cached.saturating_mul(page_bytes());
     usize::try_from(cached.min(bytes)).map_err(|_| Errno::INVALID)
-}
-
-/// Returns whether the page cache is known to have all of a range. For threads without a core.
-pub(crate) fn is_cached(file: &File, offset: u64, bytes: usize) -> bool {
-    resident(file.as_raw_fd(), offset, bytes as u64) == Ok(bytes)
 }
 
 /// Returns the number of pages of a file that are dirty or being written. Fails as `resident` does.

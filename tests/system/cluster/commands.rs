@@ -243,7 +243,7 @@ fn the_endpoint_is_asked_without_a_proxy_and_answers_as_http_says() {
     let head = request(&at, "PUT /v1/members").head;
     assert!(head.starts_with("HTTP/1.1 405 ") && head.contains("Allow: GET, HEAD, POST\r\n"), "{head}");
     let head = request(&at, "POST /v1/change").head;
-    assert!(head.starts_with("HTTP/1.1 401 ") && head.contains("WWW-Authenticate: Bearer\r\n"), "{head}");
+    assert!(head.starts_with("HTTP/1.1 401 ") && head.contains("Www-Authenticate: Bearer\r\n"), "{head}");
     let head = request(&at, &format!("GET http://{at}/livez")).head;
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     let head = request(&at, "GET /nothing").head;
