@@ -10,8 +10,8 @@ use crate::{none, root};
 /// Files and folders whose texts may name a page of the manual.
 const CITING: [&str; 6] = ["src", "scripts", "include", "object-store", "Cargo.toml", "cbindgen.toml"];
 /// Folders of the tree that have Markdown files. Others may have builds or the data of a trial.
-const WITH_PAGES: [&str; 7] =
-    ["benches", "docs", "examples", "kernel-notes", "object-store", "scripts", "tests"];
+const WITH_PAGES: [&str; 8] =
+    ["benches", "docs", "examples", "kernel-notes", "object-store", "scripts", "src", "tests"];
 
 /// Returns the lines outside of fenced blocks.
 fn unfenced(text: &str) -> impl Iterator<Item = &str> {

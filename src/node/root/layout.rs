@@ -1,4 +1,4 @@
-//! Names of the files and folders below a node's root. docs/internals/architecture.md describes the layout.
+//! Names of the files and folders below a node's root. README.md in this folder describes the layout.
 
 use std::path::{Path, PathBuf};
 

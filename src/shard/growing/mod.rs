@@ -1,5 +1,5 @@
 //! Growing files: this node's engine appends to them, or this node has copies of another node's. The rules are in
-//! `state/growing_rules/`. docs/internals/architecture.md explains them, and decision D25 has the reasons.
+//! `state/growing_rules/`. README.md in this folder explains them, and decision D25 has the reasons.
 //!
 //! A file is *listed* if the manifest has an entry for it. Every opening makes one. Earlier versions have left
 //! *unlisted* files, which are adopted: they get their entry when all voters answer, or when an engine opens them.

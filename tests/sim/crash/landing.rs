@@ -249,8 +249,8 @@ fn slow_a_file_with_the_right_size_and_a_record_is_not_believed_when_it_has_chan
 }
 
 #[test]
-fn the_page_of_the_architecture_lists_the_steps_of_the_recipe() {
-    let page = include_str!("../../../docs/internals/architecture.md");
+fn the_page_of_the_store_lists_the_steps_of_the_recipe() {
+    let page = include_str!("../../../src/store/segment/README.md");
     let (_, page) = page.split_once("\n## Landing\n").expect("the section is there");
     let (page, _) = page.split_once("\n## ").expect("another follows");
     let listed: Vec<&str> =

@@ -2,7 +2,7 @@
 //!
 //! The staged file takes part under a name of its own. That name tells which file is the staged one, and which one is
 //! expected to come out. So a start recognises every file that a crash leaves under that name. A file that came out is
-//! never taken for staged data. The cases are a table in docs/internals/architecture.md, under Landing.
+//! never taken for staged data. The cases are a table in ../README.md, under "Replacing an older version".
 
 use crate::base::log_target;
 use crate::store::segment::disk::identity::Identity;
