@@ -9,6 +9,7 @@ use std::{fmt, io};
 /// Kind of an [`Error`]. Its word in JSON is its name in snake case.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum ErrorKind {
     /// An argument or a request is wrong.

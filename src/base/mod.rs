@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `ids` | typed ids, log positions, times and digests |
-//! | `error` | the error to which all others convert |
+//! | `error`, `remote_reason` | the error to which all others convert, and the refusals that come as a text |
 //! | `limits` | the bounds that modules share, and their relations |
 //! | `config` | the configuration of a node |
 //! | `stats`, `problems`, `log_target` | counters, the list of problems, and the targets of log events |
@@ -27,6 +27,7 @@ pub(crate) mod job;
 pub mod limits;
 pub(crate) mod log_target;
 pub(crate) mod problems;
+pub(crate) mod remote_reason;
 pub mod stats;
 pub mod text;
 pub mod wire;

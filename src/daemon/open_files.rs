@@ -1,6 +1,6 @@
 //! Limit of open files: the part that a node needs, and the messages if it is too low.
 
-use std::{fs, io};
+use std::fs;
 
 use crate::base::config::NodeConfig;
 use crate::base::log_target;
@@ -39,12 +39,8 @@ fn needed(node: &NodeConfig) -> u64 {
     NODE_FILES + SHARD_FILES * u64::from(node.shards) + of_cores
 }
 
-/// Adds the limit and the remedy to the message of a command that has run out of descriptors.
-pub fn explain(message: String) -> String {
-    // The errors of the library have the kernel's error as a text only.
-    if !message.contains(&io::Error::from_raw_os_error(libc::EMFILE).to_string()) {
-        return message;
-    }
+/// Returns the limit and the remedy, after the message of a command that has run out of descriptors.
+pub fn explain(message: &str) -> String {
     let limit = limit().map_or_else(|| "too low".to_owned(), |limit| limit.to_string());
     format!(
         "{message}; the limit of open files is {limit}, and a node needs about {NODE_FILES} and {SHARD_FILES} for each \

@@ -497,7 +497,7 @@ fn start_core(
         Ok(core)
     };
     let started = spawn_core(usize::from(index), cpu, make);
-    let thread = started.map_err(|error| OpenError::Core { why: error.to_string() })?;
+    let thread = started.map_err(|error| OpenError::core(&error))?;
     let opened = waiting.wait()?;
     Ok((thread, opened))
 }
@@ -510,12 +510,7 @@ fn make_directories(config: &NodeConfig, owners: &FileOwners) -> Result<(), Open
         true => 0o711,
         false => 0o700,
     };
-    let make = |path: &Path| {
-        let is_full = |error: &io::Error| {
-            matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        };
-        make_durably(path, &mode_of).map_err(|error| OpenError::root(path, is_full(&error), &error))
-    };
+    let make = |path: &Path| make_durably(path, &mode_of).map_err(|error| OpenError::root(path, error));
     make(&config.root)?;
     let of_shard = |shard| {
         make(&config.shard_dir(shard))?;

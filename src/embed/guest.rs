@@ -208,7 +208,7 @@ impl GuestCore {
         let core = match core_of(parts.config.cores, true, &|ring| ring) {
             Ok(core) => core,
             Err(error) => {
-                baton.engine.answer(Err(OpenError::Core { why: error.to_string() }));
+                baton.engine.answer(Err(OpenError::core(&error)));
                 return Ok(());
             }
         };

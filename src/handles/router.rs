@@ -80,6 +80,9 @@ pub enum RouteError {
         /// Answer of the last node.
         why: String,
     },
+    /// The program of the member that [`read_at`](crate::admin::EngineAdmin::read_at) has asked takes no requests.
+    #[error("the engine of that node serves no requests")]
+    NotServed,
     /// A node may have done the work, and has not answered in time.
     #[error("a node has not answered in time, and may have done the work")]
     OutcomeUnknown,
@@ -97,6 +100,7 @@ impl Classified for RouteError {
             Self::TooLarge => ErrorKind::InvalidInput,
             Self::NotCoordinator { .. } | Self::Here => ErrorKind::Conflict,
             Self::NoNode { .. } | Self::Failed { .. } | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::NotServed => ErrorKind::Unsupported,
             Self::OutcomeUnknown => ErrorKind::OutcomeUnknown,
         }
     }
@@ -310,6 +314,7 @@ impl From<SendError> for RouteError {
     fn from(error: SendError) -> Self {
         match error {
             SendError::NotTaken { why } => Self::Failed { why },
+            SendError::NotServed => Self::NotServed,
             SendError::Unknown => Self::OutcomeUnknown,
             SendError::None(none) => none.into(),
         }

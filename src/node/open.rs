@@ -19,6 +19,7 @@ use super::observe::{observe, observe_disks};
 use super::sleeping::look_after_sleep;
 use super::trash_keeper::{close_trash, keep_trash, open_trash};
 use crate::base::config::NodeConfig;
+use crate::base::error::Error;
 use crate::net::transfer::{Helper, ServeLimiter};
 use crate::node::calls::change::perform;
 use crate::node::control::cluster_group::open_control;
@@ -128,7 +129,7 @@ async fn open(
     let config = Arc::clone(&parts.config);
     capabilities::tell(&Core::current().probe(), parts.index, congestion(&config));
     let root = Dir::open_root(&text(&config.root)?).await;
-    let root = root.map_err(|errno| OpenError::root(&config.root, errno.is_disk_full(), &errno))?;
+    let root = root.map_err(|errno| OpenError::root(&config.root, errno))?;
     let lifted = Box::pin(lift_root(&parts, &root)).await?;
     let is_lifted_now = lifted.is_some();
     let ballast = Core::current().ballast();
@@ -220,8 +221,8 @@ async fn follow_recovery(
         return Ok((identity, lineage, unanswered));
     };
     later.store(root, identity.incarnation, lineage.wire_id(config.cluster)).await.map_err(|errno| {
-        let why = format!("the cluster was recovered without this node, which cannot store that: {errno}");
-        OpenError::root(&config.root, errno.is_disk_full(), &why)
+        let what = "the cluster was recovered without this node, which cannot store that";
+        OpenError::root(&config.root, Error::from(errno).context(what))
     })?;
     let (identity, lineage) = enter(config, root, identity).await?;
     Ok((identity, lineage, Unanswered::default()))
@@ -231,7 +232,9 @@ async fn follow_recovery(
 async fn listen(control: &Control) -> Result<SocketAddr, OpenError> {
     let listen = control.parts.config.listen;
     let listening = control.transport.listen(listen).await;
-    let bound = listening.map_err(|error| OpenError::Listen { address: listen, why: error.to_string() })?;
+    let bound = listening.map_err(|errno| {
+        OpenError::Listen { address: listen, why: errno.to_string() }.unless_out_of_files(Some(errno))
+    })?;
     // With port 0, the system has chosen the port at which other nodes reach this one.
     let mut addresses = control.addresses.borrow_mut();
     if let Some(own) = addresses.get_mut(&control.parts.config.node).filter(|own| own.port() == 0) {
@@ -249,6 +252,6 @@ async fn identify(config: &NodeConfig, root: &Dir, hooks: &Hooks) -> Result<(Ide
         true => Err(IdentityError::UnknownVersion { found: identity.level.0 }),
         false => Ok(identity),
     });
-    let identity = identity.map_err(|error| OpenError::root(&config.root, error.is_disk_full(), &error))?;
+    let identity = identity.map_err(|error| OpenError::root(&config.root, error))?;
     enter(config, root, identity).await
 }

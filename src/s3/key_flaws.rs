@@ -6,26 +6,34 @@ const FORM: &str = "each `[[key]]` has the texts `id` and `secret`, and may have
 pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
     let before = text.bytes().take(error.span().map_or(0, |span| span.start));
     let index = before.filter(|byte| *byte == b'\n').count();
-    let line = text.lines().nth(index).unwrap_or_default();
-    format!("line {}: {}", index + 1, flaw(line, error.message()))
+    let lines = Vec::from_iter(text.lines().map(str::trim_ascii));
+    let (earlier, rest) = lines.split_at(index.min(lines.len()));
+    let (line, later) = rest.split_first().unwrap_or((&"", &[]));
+    format!("line {}: {}", index + 1, flaw(earlier, line, later))
 }
 
-fn flaw(line: &str, message: &str) -> &'static str {
+/// Returns whether one of these lines sets a field, before the next header.
+fn has_field<'a>(lines: impl Iterator<Item = &'a &'a str>, field: &str) -> bool {
+    let mut fields = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
+    fields.any(|(name, _)| name.trim() == field)
+}
+
+fn flaw(earlier: &[&str], line: &str, later: &[&str]) -> &'static str {
+    const HEADER: &str = "each key begins with the line `[[key]]`";
     let (name, value) = line.split_once('=').unwrap_or((line, ""));
     match name.trim() {
-        _ if message.starts_with("missing field `id`") => "this key has no `id`",
-        _ if message.starts_with("missing field `secret`") => "this key has no `secret`",
+        "[[key]]" if !has_field(later.iter(), "id") => "this key has no `id`",
+        "[[key]]" if !has_field(later.iter(), "secret") => "this key has no `secret`",
         _ if line.contains(['“', '”', '„', '‘', '’']) => "the quotes are curly; type straight ones",
         _ if line.contains(['\u{a0}', '\u{200b}', '\u{feff}']) => {
             "the line has an invisible character, such as a no-break space; type it again"
         }
-        name if name.starts_with('[') || message.ends_with("expected `key`") => {
-            "each key begins with the line `[[key]]`"
-        }
-        _ if message.starts_with("duplicate key") => {
+        name if name.starts_with('[') => HEADER,
+        _ if !line.contains('=') => "a field has the form `name = value`, and a remark begins with `#`",
+        _ if !earlier.iter().any(|line| line.starts_with('[')) => HEADER,
+        name if has_field(earlier.iter().rev(), name) => {
             "the field is given twice; begin each key with `[[key]]`"
         }
-        _ if !line.contains('=') => "a field has the form `name = value`, and a remark begins with `#`",
         "read_only" => "`read_only` is `true` or `false`, in lower case and without quotes",
         "buckets" => "`buckets` is a list of texts, such as [\"logs\", \"shop\"]",
         "id" | "secret" if value.contains('\\') => "a text with a backslash needs single quotes",
@@ -54,6 +62,7 @@ mod tests {
             ("id =", "id:", "line 2: a field has the form"),
             ("id =", "name =", "line 2: each `[[key]]` has"),
             ("id =", "#", "line 1: this key has no `id`"),
+            ("secret =", "#", "line 1: this key has no `secret`"),
             ("[[key]]", "[key]", "line 1: each key begins"),
             ("[[key]]", "", "each key begins"),
             ("read_only = true", "id = 'b'", "line 4: the field is given twice"),

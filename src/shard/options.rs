@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use crate::base::config::Spread;
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Incarnation, Nanos, NodeId, ShardId};
 use crate::base::problems::Problems;
 use crate::net::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter};
@@ -83,15 +84,14 @@ pub enum StartError {
     },
 }
 
-impl StartError {
-    /// Returns whether the disk was full.
-    #[must_use]
-    pub fn is_disk_full(&self) -> bool {
-        match self {
-            Self::Segments(error) => error.is_disk_full(),
-            Self::Session(SessionFileError::Disk { errno }) => errno.is_disk_full(),
-            Self::Queue(QueueFileError::Disk { errno }) | Self::Events { errno } => errno.is_disk_full(),
-            Self::Session(_) | Self::Queue(_) => false,
-        }
+impl Classified for StartError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::Other
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
     }
 }
+
+convertible!(StartError);

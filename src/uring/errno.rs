@@ -2,11 +2,15 @@
 
 use std::fmt;
 
-use crate::base::error::{Classified, Error};
+use crate::base::error::{Classified, Error, ErrorKind};
+
+/// Addition to the text of `EMFILE`. Any operation may fail that way, and the remedy of its problem mostly blames the
+/// disk.
+const LIMIT: &str = ", which comes from the limit of open files (`ulimit -n`, systemd LimitNOFILE=)";
 
 /// An error number of Linux (errno(3)).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
-#[error("{}", std::io::Error::from_raw_os_error(self.0))]
+#[error("{}{}", std::io::Error::from_raw_os_error(self.0), if self.0 == libc::EMFILE { LIMIT } else { "" })]
 pub struct Errno(pub i32);
 
 impl Errno {
@@ -116,7 +120,17 @@ impl From<Errno> for std::io::Error {
 
 impl From<Errno> for Error {
     fn from(errno: Errno) -> Self {
-        std::io::Error::from(errno).into()
+        Self::of(errno)
+    }
+}
+
+impl Classified for Errno {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::of_io(&(*self).into())
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Some(self.0)
     }
 }
 

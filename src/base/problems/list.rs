@@ -1,6 +1,6 @@
 //! List of a node's problems, which all of its threads share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -129,7 +129,9 @@ impl State {
     /// Returns the problems of all reporters. A problem that several of them have is shown once, with all their texts.
     fn present(&self) -> BTreeMap<Key, Problem> {
         let mut present: BTreeMap<Key, Problem> = BTreeMap::new();
+        let mut told = BTreeSet::new();
         for (key, problem) in self.reported.values().flatten() {
+            let is_new = told.insert((key, &problem.message)) && !problem.message.is_empty();
             match present.get_mut(key) {
                 None => drop(present.insert(key.clone(), problem.clone())),
                 Some(known) if key.is_rest => {
@@ -138,7 +140,7 @@ impl State {
                 }
                 Some(known) => {
                     known.severity = known.severity.max(problem.severity);
-                    if !known.message.contains(&problem.message) {
+                    if is_new {
                         known.message = format!("{}; {}", known.message, problem.message);
                     }
                 }
@@ -181,7 +183,7 @@ impl ProblemReporter {
     fn replace(&self, problems: &mut dyn Iterator<Item = Problem>) {
         let mut named = BTreeMap::new();
         let mut kinds: BTreeMap<ProblemKind, (usize, Option<Problem>)> = BTreeMap::new();
-        for problem in problems.map(Problem::with_remedy_for_limit) {
+        for problem in problems {
             let (count, rest) = kinds.entry(problem.kind).or_default();
             if problem.path.is_none() && problem.node.is_none() {
                 named.insert(key(&problem), problem);

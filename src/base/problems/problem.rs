@@ -10,9 +10,6 @@ use super::kind::ProblemKind;
 use super::remedy::{remedy_of_shards, remedy_pattern};
 use super::severity::Severity;
 
-/// End of the text of `EMFILE`, with every C library.
-const NO_DESCRIPTORS: &str = "(os error 24)";
-
 /// Something that waits, is skipped or was given up on a node. Kind, shard, node and path identify the problem.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -75,17 +72,6 @@ impl Problem {
     pub(crate) fn unwritable(record: &str, error: &dyn fmt::Display) -> Self {
         let remedy = "check the disk of the data root and its free space";
         Self::new(ProblemKind::RecordUnwritable, format!("{record} cannot be written: {error}"), remedy)
-    }
-
-    /// Replaces the remedy if the process has run out of descriptors. Any operation may fail that way, and the remedy
-    /// of its reporter mostly blames the disk. The kernel's error is known only as a text.
-    pub(super) fn with_remedy_for_limit(mut self) -> Self {
-        if self.kind != ProblemKind::LogFull && self.message.contains(NO_DESCRIPTORS) {
-            "if this lasts, raise the limit of open files (`ulimit -n`, systemd LimitNOFILE=), and restart the node"
-                .clone_into(&mut self.remedy);
-            self.advice = None;
-        }
-        self
     }
 
     /// Sets another severity than that of the kind.

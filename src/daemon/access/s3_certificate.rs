@@ -20,8 +20,7 @@ const SKEW_SECONDS: u64 = 60;
 pub(crate) fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, Error> {
     let found = signer(&read_public(&files.chain)?, &read_public(&files.key)?).map_err(|error| {
         let file = if error.part == "key" { &files.key } else { &files.chain };
-        let why = error.why.replace("`key_file` or --key-file", "`s3.certificate_key_file`");
-        Error::new(ErrorKind::Config, why).context(file.display())
+        Error::new(ErrorKind::Config, error.why).context(file.display())
     })?;
     // The mode is checked last, because a certificate without a key may be public. The cause is then the lack.
     read_private("key", &files.key)?;

@@ -24,7 +24,6 @@ use crate::daemon::passing::{PassedOn, answer_of, encoded, passed_on};
 use crate::daemon::{buckets, keys};
 use crate::handles::engine::Engine;
 use crate::handles::router::RouteError;
-use crate::s3::embedded::is_not_served;
 use crate::shard::types::duties::{ClusterReport, EngineRequest};
 use crate::shard::types::reply::NoAnswer;
 
@@ -135,7 +134,7 @@ pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFi
     let reply = engine.admin().read_at(node, passed_on(FIGURES, String::new()), within);
     Box::new(move || match reply.wait().map(answer_of) {
         Ok(Ok(bytes)) => serde_json::from_slice(&bytes).map(Some).map_err(|error| error.to_string()),
-        Err(error) if is_not_served(&error) => Ok(None),
+        Err(RouteError::NotServed) => Ok(None),
         Ok(Err(refusal)) => Err(refusal.to_string()),
         Err(RouteError::Failed { why }) => Err(why),
         Err(error) => Err(error.to_string()),
@@ -152,7 +151,7 @@ pub const RUNS: Exchange = Exchange {
         Ok(answer) => {
             Some(answer.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
         }
-        Err(error) => is_not_served(&error).then(Vec::new),
+        Err(error) => (error == RouteError::NotServed).then(Vec::new),
     },
 };
 

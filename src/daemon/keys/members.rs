@@ -10,7 +10,7 @@ use crate::daemon::http::{Answer, Refusal, json, parse, unavailable};
 use crate::daemon::passing::{answer_of, passed_on};
 use crate::handles::engine::Engine;
 use crate::handles::keys::ClusterKeys;
-use crate::s3::embedded::is_not_served;
+use crate::handles::router::RouteError;
 use crate::s3::figures;
 
 /// Target under which the question travels. No admin endpoint has it.
@@ -69,7 +69,7 @@ pub(super) fn ask_all(engine: &Engine, question: &Question) -> Result<Answers, R
         let told = match reply.wait() {
             Ok(bytes) => answer_of(bytes).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()),
             // An embedded node has no endpoint.
-            Err(error) => is_not_served(&error).then(Told::default),
+            Err(error) => (error == RouteError::NotServed).then(Told::default),
         };
         answers.insert(node, told);
     }

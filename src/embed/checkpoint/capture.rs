@@ -9,6 +9,7 @@ use std::process;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::active::{ActiveFile, CaptureMode, Frozen};
+use crate::base::error::ErrorKind;
 use crate::base::limits::CHECKPOINT_PIECE_BYTES;
 use crate::base::log_target;
 use crate::flows::directory::walk::Facts;
@@ -158,5 +159,9 @@ fn file(path: &Path, why: &dyn std::fmt::Display) -> CheckpointError {
 }
 
 fn disk(path: &Path, error: &io::Error) -> CheckpointError {
-    CheckpointError::Disk { why: format!("{}: {error}", path.display()) }
+    let why = format!("{}: {error}", path.display());
+    match ErrorKind::of_io(error) == ErrorKind::DiskFull {
+        true => CheckpointError::DiskFull { why },
+        false => CheckpointError::Disk { why },
+    }
 }

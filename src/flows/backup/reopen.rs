@@ -94,6 +94,9 @@ fn has(file: &Path, root: Digest) -> bool {
 }
 
 fn failed(error: TailError) -> NodeError {
+    if error == TailError::DiskFull {
+        return NodeError::DiskFull(error.to_string());
+    }
     let is_passing = matches!(
         error,
         TailError::NoQuorum { .. } | TailError::TimedOut { .. } | TailError::Stopped | TailError::Busy

@@ -97,6 +97,9 @@ pub(super) fn on(path: &str) -> impl Fn(io::Error) -> Trouble {
             true => {
                 "put mounts, subvolumes and project quotas on the folder above the directory, and none below it"
             }
+            false if error.raw_os_error() == Some(libc::EMFILE) => {
+                "if this lasts, raise the limit of open files (`ulimit -n`, systemd LimitNOFILE=), and restart the node"
+            }
             false => "check the disk, and the rights of the node's user; the node tries again",
         };
         Trouble::at(path, error, remedy)

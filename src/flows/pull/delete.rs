@@ -80,11 +80,8 @@ impl Deletion {
                     u64::from(tree.as_mut().expect("only a tree has links and folders").remove(path).await);
                 continue;
             };
-            let gone = store
-                .removal
-                .remove(*id)
-                .await
-                .map_err(|error| PullError::Dest { why: error.to_string() })?;
+            let gone =
+                store.removal.remove(*id).await.map_err(|error| super::destination::refused(&error))?;
             // The file of another program stays, and only its record goes.
             count += u64::from(gone == crate::store::segment::Gone::File);
         }

@@ -116,7 +116,7 @@ impl Destination {
         for version in self.store.staging.staged() {
             if self.want.get(&version.id).is_none_or(|file| file.root != version.root) {
                 let discarded = self.store.staging.discard_staged(version.id).await;
-                discarded.map_err(|error| PullError::Dest { why: error.to_string() })?;
+                discarded.map_err(|error| refused(&error))?;
             }
         }
         Ok(())
@@ -182,7 +182,7 @@ async fn recognise(store: &Store, have: &mut Files, want: &mut Files) -> Result<
     Ok(())
 }
 
-fn refused(error: &DiskError) -> PullError {
+pub(super) fn refused(error: &DiskError) -> PullError {
     if error.is_disk_full() { PullError::DiskFull } else { PullError::Dest { why: error.to_string() } }
 }
 

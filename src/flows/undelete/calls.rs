@@ -25,7 +25,7 @@ impl EngineAdmin<'_> {
     /// Removes the files in this node's trash for good: those of one shard, or all. Returns their number and size.
     pub fn empty_trash(self, shard: Option<ShardId>) -> Reply<TrashStatus, TrashError> {
         ask_core(self.engine.first_core(), async move |node| match &node.trash {
-            Some(trash) => trash.empty(shard).await.map_err(TrashError::failed),
+            Some(trash) => trash.empty(shard).await.map_err(TrashError::disk),
             None => Ok(TrashStatus::default()),
         })
     }

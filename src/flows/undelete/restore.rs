@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use super::selection::TrashSelection;
 use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage, why_overwritten};
+use crate::base::error::Error;
 use crate::base::ids::{Nanos, ShardId};
 use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::saved::has_cuts;
@@ -112,12 +113,12 @@ impl EngineAdmin<'_> {
         }
         // The directory itself may have been removed. The node then has to open the new one.
         let _exists = DirBuilder::new().mode(0o700).create(shard.directory());
-        shard.admin().restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
-        let mut placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
+        shard.admin().restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::disk)?;
+        let mut placer = FilePlacer::open(shard.directory()).map_err(TrashError::disk)?;
         let has_cuts = has_cuts(&shard)?;
         if self.engine.duties().admit(id, false).is_ok() {
             place_shapes(&mut placer, shard.directory(), &shapes, files.is_empty(), &mut done);
-            placer.flush().map_err(TrashError::failed)?;
+            placer.flush().map_err(TrashError::disk)?;
         } else if files.is_empty() {
             shapes.0.into_keys().for_each(|path| done.fail(path, "ask the node with the writer lease"));
         }
@@ -169,10 +170,10 @@ impl Restore<'_> {
                 (Ok(Placed::Written), Way::Cut) => self.done.restored += 1,
                 (Ok(Placed::Present), Way::Cut) => self.done.present += 1,
                 (Ok(_), Way::Return) => returned.push(file),
-                (Err(why), _) => self.done.fail(file.name(), why),
+                (Err(why), _) => self.done.fail_with(file.name(), why),
             }
         }
-        self.placer.flush().map_err(TrashError::failed)?;
+        self.placer.flush().map_err(TrashError::disk)?;
         if !changes.is_empty() && self.register(&changes)?.is_err() {
             // One refused file refuses its batch.
             changes.chunks(1).try_for_each(|one| self.register_alone(one))?;
@@ -190,7 +191,7 @@ impl Restore<'_> {
     }
 
     /// Places a file. No trash would get a file that is not registered, so the quarantine gets it if it is replaced.
-    fn place(&mut self, file: &TrashedFile) -> Result<Placed, String> {
+    fn place(&mut self, file: &TrashedFile) -> Result<Placed, Error> {
         let engine = self.engine;
         let sets_aside = self.selection.overwrite && !self.is_stored(&file.path);
         let quarantine = || beside(self.shard.directory()).join(PRIVATE_FOLDER).join("quarantine");
@@ -216,10 +217,10 @@ impl Restore<'_> {
         let file = one[0].0;
         if !self.placer.has_file(&file.path) {
             if let Err(why) = place(&mut self.placer, file, false, &|node| open(engine, file, node)) {
-                self.done.fail(file.name(), why);
+                self.done.fail_with(file.name(), why);
                 return Ok(());
             }
-            self.placer.flush().map_err(TrashError::failed)?;
+            self.placer.flush().map_err(TrashError::disk)?;
         }
         if let Err(error) = self.register(one)? {
             self.done.fail(file.name(), format!("it is in the directory, and not registered: {error}"));
@@ -236,7 +237,7 @@ impl Restore<'_> {
     ) -> Option<(RestoredObject, Staged)> {
         let engine = self.engine;
         let content = stage(&mut self.placer, file, &|node| open(engine, file, node));
-        let content = content.map_err(|why| self.done.fail(file.name(), why)).ok()?;
+        let content = content.map_err(|why| self.done.fail_with(file.name(), why)).ok()?;
         let path = file.path.clone();
         let staged = content.name.clone();
         let labels = file.labels.clone();

@@ -110,7 +110,7 @@ pub(super) fn place_shapes(
         if directory.join(path).symlink_metadata().is_ok() {
             done.present += u64::from(counts);
         } else if let Err(error) = placer.place_shape(path, shape, &|_| false) {
-            done.fail(path.clone(), error.to_string());
+            done.fail_with(path.clone(), error);
         } else {
             done.restored += u64::from(counts);
         }
@@ -128,11 +128,11 @@ pub fn restore_folders(engine: &Engine, shard: ShardId, files: &[String]) -> Res
     let others = Vec::from_iter(others.filter(|node| *node != engine.config().node.0));
     let nothing = TrashSelection { since: Some(u64::MAX), ..TrashSelection::default() };
     let (shapes, has_lost) = deleted_shapes(engine, shard, &others, &nothing, files)?;
-    let mut placer = FilePlacer::open(&directory).map_err(TrashError::failed)?;
+    let mut placer = FilePlacer::open(&directory).map_err(TrashError::disk)?;
     place_shapes(&mut placer, &directory, &shapes, false, &mut TrashRestored::default());
     let unknown = if has_lost { missing_folders(&directory, files) } else { BTreeSet::new() };
     if let Some(first) = unknown.first() {
         tracing::warn!(target: log_target::TRASH, %shard, folders = unknown.len(), first, "{MODE_LOST}");
     }
-    placer.flush().map_err(TrashError::failed)
+    placer.flush().map_err(TrashError::disk)
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
 use super::shapes::{deleted_shapes, is_outline, place_shapes};
+use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::{Digest, SegmentId, ShardId};
 use crate::base::problems::{Action, Tools, advice};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
@@ -109,7 +110,7 @@ pub trait TrashSource {
         if files.is_empty() && shapes.0.is_empty() {
             return Ok(done);
         }
-        let refused = |error: io::Error| TrashError::failed(format!("{}: {error}", directory.display()));
+        let refused = |error: io::Error| TrashError::disk(Error::from(error).context(directory.display()));
         let opened = have_private_directory(directory).and_then(|()| FilePlacer::open_for_copies(directory));
         let mut placer = opened.map_err(refused)?;
         place_shapes(&mut placer, directory, &shapes, files.is_empty(), &mut done);
@@ -119,7 +120,7 @@ pub trait TrashSource {
             }) {
                 Ok(Placed::Written) => done.restored += 1,
                 Ok(Placed::Present) => done.present += 1,
-                Err(why) => done.fail(file.name(), why),
+                Err(why) => done.fail_with(file.name(), why),
             }
         }
         placer.flush().map_err(refused)?;
@@ -152,7 +153,7 @@ pub(super) fn place<'a>(
     file: &TrashedFile,
     overwrite: bool,
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
-) -> Result<Placed, String> {
+) -> Result<Placed, Error> {
     let wanted = wanted(file)?;
     let name = file.name();
     let offers_overwrite = !overwrite && placer.has_file(&name);
@@ -168,13 +169,13 @@ pub(super) fn stage<'a>(
     placer: &mut FilePlacer,
     file: &TrashedFile,
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
-) -> Result<Staged, String> {
+) -> Result<Staged, Error> {
     let wanted = wanted(file)?;
     from_any_node(file, open, false, &mut |content| placer.stage(wanted, content))
 }
 
-fn wanted(file: &TrashedFile) -> Result<Wanted, String> {
-    let root = file.version().ok_or("the listing is not valid")?.root;
+fn wanted(file: &TrashedFile) -> Result<Wanted, Error> {
+    let root = file.version().ok_or_else(|| Error::new(ErrorKind::Other, "the listing is not valid"))?.root;
     Ok(Wanted { root, bytes: file.bytes, attributes: Attributes::among(&file.labels) })
 }
 
@@ -183,24 +184,29 @@ fn from_any_node<'a, T>(
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
     offers_overwrite: bool,
     attempt: &mut dyn FnMut(&mut dyn Read) -> Result<T, PlaceError>,
-) -> Result<T, String> {
+) -> Result<T, Error> {
     let mut refusals = Vec::new();
     for node in &file.nodes {
         match attempt(&mut open(*node)) {
             Err(error @ (PlaceError::Damaged | PlaceError::Read(_))) => {
                 refusals.push(format!("node {node}: {error}"))
             }
-            Err(PlaceError::Occupied) if offers_overwrite => return Err(OCCUPIED.to_owned()),
-            placed => return placed.map_err(|error| error.to_string()),
+            Err(PlaceError::Occupied) if offers_overwrite => {
+                return Err(Error::new(ErrorKind::Conflict, OCCUPIED));
+            }
+            placed => return Ok(placed?),
         }
     }
     if !refusals.is_empty() {
-        return Err(refusals.join("; "));
+        return Err(Error::new(ErrorKind::Other, refusals.join("; ")));
     }
     // The path may have the content all the same.
     attempt(&mut io::empty()).map_err(|_| match file.pending {
-        true => "readers still hold the file; repeat the restore later".to_owned(),
-        false => "every trash that answered has dropped the file; look in a backup".to_owned(),
+        true => Error::new(ErrorKind::Unavailable, "readers still hold the file; repeat the restore later"),
+        false => Error::new(
+            ErrorKind::NotFound,
+            "every trash that answered has dropped the file; look in a backup",
+        ),
     })
 }
 

@@ -21,7 +21,10 @@ const NO_KEYS: [(&str, &str); 4] = [
     ("BEGIN ENCRYPTED", ENCRYPTED),
     ("BEGIN OPENSSH", "this is a key of OpenSSH; give the key of the certificate"),
     ("PUBLIC KEY-", "this is a public key; give the private one"),
-    ("BEGIN CERTIFICATE", "there is no private key; name its file with `key_file` or --key-file"),
+    (
+        "BEGIN CERTIFICATE",
+        "there is no private key; name its file with `key_file`, --key-file or `s3.certificate_key_file`",
+    ),
 ];
 
 /// Returns all certificates of a text, and at least one.

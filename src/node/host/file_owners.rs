@@ -31,7 +31,7 @@ impl FileOwners {
             let directory = config.segments_dir(*shard);
             if directory.is_dir() {
                 let done = hand_over(&directory, &config.shard_dir(*shard).join("owner-probe"), user, group);
-                done.map_err(|why| OpenError::root(&directory, false, &why))?;
+                done.map_err(|why| OpenError::Root { root: directory.clone(), why })?;
             }
         }
         Ok(())

@@ -53,10 +53,7 @@ pub(crate) async fn lift_root(parts: &CoreParts, root: &Dir) -> Result<Option<Fi
     // Another process may have had the root meanwhile.
     if let Some(identity) = old_identity(parts, root).await {
         let promised = identity.promise(root, Level::BUILD).await;
-        tell_promise(
-            &identity,
-            &promised.map_err(|error| OpenError::root(path, error.is_disk_full(), &error))?,
-        );
+        tell_promise(&identity, &promised.map_err(|error| OpenError::root(path, error))?);
     }
     Ok(Some(lock))
 }

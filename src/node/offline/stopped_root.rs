@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use crate::base::config::NodeConfig;
-use crate::base::error::{Classified, ErrorKind, convertible};
+use crate::base::error::{Classified, Error, ErrorKind, convertible};
 use crate::base::ids::{GroupId, ShardId};
 use crate::node::root::identity::{Identity, IdentityError};
 use crate::node::root::layout::{beside, group_place};
@@ -95,9 +95,13 @@ pub(crate) fn disk(doing: &'static str, path: &Path) -> impl Fn(Errno) -> RootEr
     move |errno| RootError::Disk { doing, path: path.clone(), errno }
 }
 
-/// Returns the error of the group or store at `path`.
-pub(crate) fn group_error(path: &Path, why: impl fmt::Display) -> RootError {
-    RootError::Group { path: path.to_owned(), why: why.to_string() }
+/// Returns the error of the group or store at `path`. A lack of space or of descriptors keeps its number.
+pub(crate) fn group_error(path: &Path, error: impl Into<Error>) -> RootError {
+    let error: Error = error.into();
+    match error.errno().filter(|errno| ErrorKind::of_errno(*errno).is_some()) {
+        Some(errno) => disk("work on", path)(Errno(errno)),
+        None => RootError::Group { path: path.to_owned(), why: error.to_string() },
+    }
 }
 
 /// Returns the identity of the configured root, and whether the root is a copy.

@@ -1,5 +1,6 @@
 //! The file `generation` in a data root. docs/internals/formats.md, section 19, has its bytes.
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{ClusterId, Incarnation};
 use crate::base::wire::{RecordError, RecordFormat, RecordLayout, decode_value, encode_value};
 use crate::state::cluster::Lineage;
@@ -43,6 +44,18 @@ pub(crate) enum GenerationFileError {
     #[error("the file `{NAME}` in the data root: {0}")]
     Disk(#[source] Errno),
 }
+
+impl Classified for GenerationFileError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::Config
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(GenerationFileError);
 
 impl RootGeneration {
     /// Reads the file. Returns `None` if there is none: the root belongs to the first generation.

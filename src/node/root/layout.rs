@@ -46,7 +46,7 @@ pub(crate) async fn folder(above: &Dir, name: &str) -> Result<Dir, Errno> {
 /// Locks a data root against other processes.
 pub(crate) async fn lock_root(path: &Path, root: &Dir) -> Result<File, OpenError> {
     let lock = take_lock(root, &text(path)?).await;
-    lock.map_err(|error| OpenError::files(path, error.is_disk_full(), &error))
+    lock.map_err(|error| OpenError::files(path, error))
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ async fn open_shard(
     let reading =
         StoredGroup::read(Some(root.clone()), &raft, id.group(), config.node, incarnation, scheduler);
     let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
-    let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
+    let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error))?;
     if let Some(cut) = &recovery.inventory_damage {
         tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");
     }
@@ -227,7 +227,7 @@ async fn open_shard(
         derive_page: hooks.derive_page(),
         problems: parts.problems.clone(),
     });
-    let shard = opened.await.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
+    let shard = opened.await.map_err(|error| OpenError::files(&path, error))?;
     shard.streams.spread_to(stream_cores(parts));
     let options = GroupOptions {
         group: id.group(),
@@ -264,7 +264,7 @@ async fn load_late_trash(
     if let Some(trash) = trash {
         let segments = parts.config.segments_dir(id);
         let loaded = trash.load_late(id, &text(beside(&segments))?, was_unopened).await;
-        loaded.map_err(|errno| OpenError::files(&segments, false, &errno))?;
+        loaded.map_err(|errno| OpenError::files(&segments, errno))?;
     }
     Ok(())
 }
@@ -280,7 +280,7 @@ async fn start_shard(
         Ok(group) => {
             let Err(error) = shard.start(group.clone()).await else { return Ok(()) };
             let _failed_already = Box::pin(group.shut_down()).await;
-            OpenError::files(path, error.is_disk_full(), &error)
+            OpenError::files(path, error)
         }
         Err(error) => OpenError::group(path)(error),
     };

@@ -47,13 +47,9 @@ pub(super) async fn lock_store(
 ) -> Result<LockedStore, ShardOpenError> {
     let options = store_options(parts, id, hooks)?;
     hooks.lock_store(options).await.map_err(|why| {
-        let error = OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why);
-        match why {
-            StoreError::Locked { .. } | StoreError::TwoFileSystems { .. } => {
-                ShardOpenError { error, concerns_node: true }
-            }
-            StoreError::Disk(_) => error.into(),
-        }
+        let is_foreign = matches!(why, StoreError::Locked { .. } | StoreError::TwoFileSystems { .. });
+        let failure = ShardOpenError::from(OpenError::files(&parts.config.shard_dir(id), why));
+        ShardOpenError { concerns_node: is_foreign || failure.concerns_node, ..failure }
     })
 }
 
@@ -67,7 +63,7 @@ pub(super) async fn prepare_store(parts: &CoreParts, id: ShardId, store: &Store)
         return Ok(());
     }
     let loaded = Box::pin(store.custody.load_custody(parts.may_have_engine && !was_watched(parts, id))).await;
-    loaded.map_err(|why| OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why))
+    loaded.map_err(|why| OpenError::files(&parts.config.shard_dir(id), why))
 }
 
 /// Deletes the segments of a shard that is not open.

@@ -12,6 +12,7 @@ use super::core_parts::CoreParts;
 use super::duty_board::DutyBoard;
 use super::placing_board::PlacingBoard;
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId, UnixNanos};
+use crate::base::remote_reason::NOT_SERVED;
 use crate::raft::Group;
 use crate::shard::types::duties::{ClusterEvent, EngineRequest};
 use crate::shard::types::reply::{NoAnswer, Replier};
@@ -139,7 +140,7 @@ impl DutyKeeper {
 impl RequestQueue {
     pub(crate) fn push(&self, request: EngineRequest) -> Result<(), String> {
         if !self.is_served.get() {
-            return Err("the engine of this node serves no requests".to_owned());
+            return Err(format!("the engine of this node {NOT_SERVED}"));
         }
         self.consumers.borrow_mut().retain(|consumer| !consumer.is_abandoned());
         if let Some(consumer) = self.consumers.borrow_mut().pop_front() {

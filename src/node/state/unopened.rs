@@ -5,7 +5,7 @@ use crate::base::ids::{Nanos, ShardId};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Problems};
 use crate::shard::types::error::OpenError;
 use crate::state::cluster::NotHere;
-use crate::uring::{Core, Errno};
+use crate::uring::Core;
 
 /// Back-off between two attempts. An operator who has applied the remedy waits for its longest delay.
 const BACKOFF: Backoff = Backoff::new(Nanos::from_millis(250), Nanos::from_secs(8));
@@ -21,8 +21,7 @@ pub(crate) struct ShardOpenError {
 
 impl From<OpenError> for ShardOpenError {
     fn from(error: OpenError) -> Self {
-        // The errors of the layers below have the kernel's error as a text only.
-        let concerns_node = error.to_string().contains(&Errno::TOO_MANY_FILES.to_string());
+        let concerns_node = matches!(error, OpenError::TooManyOpenFiles { .. });
         Self { error, concerns_node }
     }
 }

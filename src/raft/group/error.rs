@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::raft::log::{LogOpenError, LogStopped};
 use crate::raft::network::CallError;
@@ -274,22 +275,28 @@ impl OpenError {
             | Self::Start { .. } => false,
         }
     }
+}
 
-    /// Returns whether the disk is full.
-    #[must_use]
-    pub fn is_disk_full(&self) -> bool {
+convertible!(OpenError);
+
+impl Classified for OpenError {
+    fn kind(&self) -> ErrorKind {
+        if self.is_damage() { ErrorKind::Damaged } else { ErrorKind::Other }
+    }
+
+    fn errno(&self) -> Option<i32> {
         match self {
             Self::Log(LogOpenError::Disk { errno, .. })
             | Self::Snapshot(SnapshotFault::Disk { errno, .. })
             | Self::Stopped(LogStopped::Disk { errno, .. })
-            | Self::Mark(LogMarkError::Disk { errno }) => errno.is_disk_full(),
+            | Self::Mark(LogMarkError::Disk { errno }) => Some(errno.0),
             Self::Log(_)
             | Self::Stopped(_)
             | Self::Snapshot(_)
             | Self::Mark(_)
             | Self::Gap { .. }
             | Self::Config { .. }
-            | Self::Start { .. } => false,
+            | Self::Start { .. } => None,
         }
     }
 }

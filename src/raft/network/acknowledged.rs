@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use openraft::raft::{AppendError, AppendResult};
 
-use crate::raft::snapshot::NO_ROOM;
+use super::error::CallError;
+use crate::base::remote_reason::RemoteReason;
 use crate::raft::types::{LogPosition, RaftId, Types, Vote};
 
 /// Last entry that each member acknowledged, in the term of one leader.
@@ -18,7 +19,7 @@ struct Known {
     vote: Option<Vote>,
     last: LogPosition,
     /// Reason for which the member has refused entries or a snapshot since `last` rose.
-    refusal: Option<String>,
+    refusal: Option<CallError>,
 }
 
 impl Acknowledged {
@@ -58,7 +59,7 @@ impl Acknowledged {
     }
 
     /// Notes why a member refuses entries or a snapshot. The reason is kept until the member acknowledges more.
-    pub(super) fn set_refusal(&self, member: RaftId, why: Option<String>) {
+    pub(super) fn set_refusal(&self, member: RaftId, why: Option<CallError>) {
         self.0.borrow_mut().entry(member).or_default().refusal = why;
     }
 
@@ -71,12 +72,13 @@ impl Acknowledged {
     /// Returns whether a member has refused a snapshot for lack of room.
     pub(super) fn lacks_room(&self, member: RaftId) -> bool {
         let all = self.0.borrow();
-        all.get(&member).and_then(|known| known.refusal.as_ref()).is_some_and(|why| why.contains(NO_ROOM))
+        let refusal = all.get(&member).and_then(|known| known.refusal.as_ref());
+        refusal.is_some_and(|why| why.reason() == RemoteReason::NoRoom)
     }
 
     /// Returns the reason for which a member refuses entries or a snapshot.
     pub(super) fn refusal(&self, member: RaftId) -> Option<String> {
-        self.0.borrow().get(&member)?.refusal.clone()
+        self.0.borrow().get(&member)?.refusal.as_ref().map(ToString::to_string)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Errors of calls to other members.
 
 use crate::base::ids::{Incarnation, Nanos};
+use crate::base::remote_reason::RemoteReason;
 use crate::base::wire::CodecError;
 use crate::net::transport::{DialError, StreamError};
 
@@ -65,6 +66,11 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Returns the reason for which the member has refused the call.
+    pub(crate) fn reason(&self) -> RemoteReason {
+        if let Self::Refused { text } = self { RemoteReason::decode(text) } else { RemoteReason::Other }
+    }
+
     /// Returns whether an immediate retry is pointless.
     pub(super) fn is_unreachable(&self) -> bool {
         match self {

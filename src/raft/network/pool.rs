@@ -169,7 +169,7 @@ impl RpcPool {
     /// Notes what a failed call says of the member's log.
     pub(super) fn failed(&self, to: RaftId, purpose: ChannelUse, error: &CallError) {
         if matches!(error, CallError::Refused { .. } | CallError::Answer(_)) && purpose != ChannelUse::Signs {
-            self.0.acknowledged.set_refusal(to, Some(error.to_string()));
+            self.0.acknowledged.set_refusal(to, Some(error.clone()));
         } else if matches!(error, CallError::Dial(_)) {
             self.0.acknowledged.set_refusal(to, None);
         }

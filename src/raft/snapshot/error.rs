@@ -1,11 +1,9 @@
 //! Errors of snapshots.
 
+use crate::base::remote_reason::NO_ROOM;
 use crate::raft::log::LogStopped;
 use crate::raft::types::LogPosition;
 use crate::uring::Errno;
-
-/// Words by which a leader knows that a member has no room for its snapshot. Every release has them.
-pub(in crate::raft) const NO_ROOM: &str = "the disk has room for";
 
 /// Reason for which a snapshot was not written or not installed.
 ///

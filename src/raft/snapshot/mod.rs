@@ -10,7 +10,6 @@ mod incoming;
 mod load;
 mod write;
 
-pub(super) use error::NO_ROOM;
 pub use error::SnapshotFault;
 pub(super) use incoming::{Incoming, give_up};
 pub use write::{SnapshotStep, WRITE};

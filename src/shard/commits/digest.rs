@@ -149,6 +149,9 @@ impl From<FileError> for ChangeError {
             FileError::Changed { path } | FileError::Digest { path, error: DigestError::Changed { .. } } => {
                 Self::Changed { path }
             }
+            FileError::Digest { path, error: DigestError::Disk(error) } if error.is_disk_full() => {
+                Self::DiskFull { why: format!("{path}: {error}") }
+            }
             FileError::Digest { path, error } => Self::File { path, why: error.to_string() },
             FileError::FlatDiffers { path, expected, found } => Self::FlatDiffers { path, expected, found },
         }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::receive::encode_begin;
-use super::state::{Tails, disk};
+use super::state::{Tails, unopened};
 use super::tail::Tail;
 use super::writing::{Claim, Writing};
 use crate::base::broken::{self, Broken};
@@ -186,7 +186,7 @@ impl Tails {
         if let Some(epoch) = tail.keeps_engine_from(claim) {
             return Err(defeat(TailError::Superseded { epoch }));
         }
-        let answer = self.promise(tail, claim.ballot).await.map_err(|errno| defeat(disk(errno)))?;
+        let answer = self.promise(tail, claim.ballot).await.map_err(|errno| defeat(unopened(errno)))?;
         if answer.answer != TailAnswer::Done {
             return Err(Defeat {
                 promised: answer.epoch,

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::advanced::{MayWrite, OpenedTail};
 use super::elect::{ANSWER, Best, Candidacy, Defeat};
-use super::state::{Folder, Tails, disk, parse_path};
+use super::state::{Folder, Tails, parse_path, unopened};
 use super::tail::Tail;
 use super::writing::{Claim, Writing};
 use crate::base::ids::Nanos;
@@ -192,7 +192,7 @@ impl Tails {
             .id_at(&tail.path)
             .filter(|id| self.replica.manifest().has_removed(id));
         if let Some(id) = deleted.filter(|_| !claim.is_completion) {
-            self.replica.store.removal.take_name(id, self.applied_to()).await.map_err(disk)?;
+            self.replica.store.removal.take_name(id, self.applied_to()).await.map_err(unopened)?;
         }
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
@@ -208,7 +208,7 @@ impl Tails {
                 .lander
                 .give_growing(&tail.folder, &tail.data(), &tail.path)
                 .await
-                .map_err(disk)?;
+                .map_err(unopened)?;
             tail.state.borrow_mut().is_writer = true;
         }
         let mut history = best.history;
@@ -221,7 +221,7 @@ impl Tails {
             (state.copy.history, state.hasher, state.coming) = (history, None, None);
             state.rewrites += 1;
         }
-        tail.flush().await.map_err(disk)?;
+        tail.flush().await.map_err(unopened)?;
         let writing = Writing::new(*claim, tail.place(), may_write, survives_on);
         self.begin_term(tail, &writing, voters.clone());
         let before = tail.writing.replace(Some(Rc::clone(&writing)));
@@ -249,8 +249,8 @@ impl Tails {
         let is_private = tail.is_owned() || (claim.is_completion && !stays);
         if (best.stream.is_some() && !stays && !is_fresh) || is_private {
             // Another writer's bytes go to a private copy. After an interruption, no engine finds a part of them.
-            self.have_copy(tail, at).await.map_err(disk)?;
-            tail.give_up_after(best.history.prefix(at)).await.map_err(disk)?;
+            self.have_copy(tail, at).await.map_err(unopened)?;
+            tail.give_up_after(best.history.prefix(at)).await.map_err(unopened)?;
         }
         let file = tail.state.borrow().file.clone();
         let file = match file {
@@ -258,7 +258,7 @@ impl Tails {
             None => {
                 // This node has had no copy. An engine may have written the file before it opened the tail.
                 let file =
-                    growing::open_growing(&self.replica.store, &tail.path, true).await.map_err(disk)?;
+                    growing::open_growing(&self.replica.store, &tail.path, true).await.map_err(unopened)?;
                 tail.state.borrow_mut().is_writer = true;
                 file
             }
@@ -267,21 +267,21 @@ impl Tails {
             while at < best.history.len() {
                 let Some(bytes) = read_piece(stream, claim.ballot, at).await else { return Ok(false) };
                 let written = file.write_at(Buffer::from_bytes(&bytes), 0..bytes.len(), at).await.0;
-                written.map_err(disk)?;
+                written.map_err(unopened)?;
                 at += bytes.len() as u64;
             }
         }
         if !tail.state.borrow().is_writer {
-            file.truncate(best.history.len()).await.map_err(disk)?;
+            file.truncate(best.history.len()).await.map_err(unopened)?;
         } else if own != History::default() && tail.writing.borrow().is_none() {
             // An earlier process may have failed to flush the engine's last bytes. The page cache then has them as
             // clean pages, which no flush writes. The engine reads them at its next opening, and counts on them.
-            let unflushed = best.history.len()..file.stat().await.map_err(disk)?.bytes;
+            let unflushed = best.history.len()..file.stat().await.map_err(unopened)?.bytes;
             if !unflushed.is_empty() {
-                copy_range(&file, &file, unflushed).await.map_err(disk)?;
+                copy_range(&file, &file, unflushed).await.map_err(unopened)?;
             }
         }
-        file.sync_data().await.map_err(disk)?;
+        file.sync_data().await.map_err(unopened)?;
         tail.state.borrow_mut().file = Some(file);
         Ok(true)
     }

@@ -106,6 +106,8 @@ impl Tails {
             ChangeError::NotHolder { epoch: 0, holder }
         } else if matches!(error, TailError::NoQuorum { .. }) {
             ChangeError::NoLeader { last: self.replica.group().leader() }
+        } else if error == TailError::DiskFull {
+            ChangeError::DiskFull { why: format!("{path}: the disk of this node is full") }
         } else {
             ChangeError::File { path: path.to_owned(), why: error.to_string() }
         }

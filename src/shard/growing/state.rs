@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use super::tail::Tail;
 use crate::base::digest::chunk_digest;
+use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::base::limits::{TAIL_SILENCE, TAILS_MAX};
 use crate::base::problems::ProblemReporter;
@@ -205,7 +206,7 @@ impl Tails {
         let known = self.folder.borrow().clone();
         let folder = match known {
             Some(folder) => folder,
-            None => growing::make_tails(&self.replica.store).await.map_err(disk)?,
+            None => growing::make_tails(&self.replica.store).await.map_err(unopened)?,
         };
         *self.folder.borrow_mut() = Some(folder.clone());
         Ok(folder)
@@ -242,6 +243,12 @@ pub(super) fn parse_path(path: &str) -> Result<RelativePath, TailError> {
     let refused = |why: String| TailError::Path { why };
     SafePath::parse(path).map_err(|error| refused(error.to_string()))?;
     RelativePath::parse(path).map_err(|error| refused(error.to_string()))
+}
+
+/// Returns the error of a disk operation that opens a file. The caller may retry when a full disk has room again.
+pub(super) fn unopened(error: impl Into<Error>) -> TailError {
+    let error: Error = error.into();
+    if error.kind() == ErrorKind::DiskFull { TailError::DiskFull } else { disk(error) }
 }
 
 /// Returns the error of a disk operation.

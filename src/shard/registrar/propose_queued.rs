@@ -378,7 +378,9 @@ fn batch(id: ProposalId, operations: Vec<Operation>) -> ValueBytes {
 
 /// Returns the reason for which a proposal is repeated.
 fn why(error: &ChangeError) -> String {
-    if let ChangeError::Disk { why } | ChangeError::Refused { why, .. } = error {
+    if let ChangeError::Disk { why } | ChangeError::DiskFull { why } | ChangeError::Refused { why, .. } =
+        error
+    {
         why.clone()
     } else if matches!(error, ChangeError::NoLeader { .. }) {
         "no leader takes the proposal".to_owned()

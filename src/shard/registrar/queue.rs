@@ -87,6 +87,7 @@ impl Registrar {
         };
         durable.await.map_err(|errno| match errno {
             Errno::CANCELED => EnqueueError::Stopped,
+            errno if errno.is_disk_full() => EnqueueError::DiskFull,
             errno => EnqueueError::Disk { why: errno.to_string() },
         })
     }
@@ -115,7 +116,7 @@ impl Registrar {
         self.count(|figures| match &put {
             Ok(_) => figures.enqueued += 1,
             Err(EnqueueError::Full) => figures.full += 1,
-            Err(EnqueueError::Disk { .. }) => figures.errors += 1,
+            Err(EnqueueError::Disk { .. } | EnqueueError::DiskFull) => figures.errors += 1,
             Err(
                 EnqueueError::Invalid { .. }
                 | EnqueueError::NotHolder { .. }

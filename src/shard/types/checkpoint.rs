@@ -64,6 +64,12 @@ pub enum CheckpointError {
         /// Reason.
         why: String,
     },
+    /// The disk of the shard's directory is full, or no majority has room.
+    #[error("{why}; delete files, or add space")]
+    DiskFull {
+        /// Disks that are full.
+        why: String,
+    },
     /// The files were captured, but not registered, or the outcome of the registration is unknown.
     #[error(transparent)]
     Change(ChangeError),
@@ -87,6 +93,7 @@ impl CheckpointError {
             | Self::Path { .. }
             | Self::File { .. }
             | Self::Disk { .. }
+            | Self::DiskFull { .. }
             | Self::Stopped => false,
         }
     }
@@ -96,6 +103,7 @@ impl Classified for CheckpointError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Change(error) => error.kind(),
+            Self::DiskFull { .. } => ErrorKind::DiskFull,
             Self::Count { .. } | Self::Path { .. } => ErrorKind::InvalidInput,
             Self::LeaseExpired { .. } | Self::Busy | Self::TooMany | Self::Stopped => ErrorKind::Unavailable,
             Self::Freeze { .. } | Self::File { .. } | Self::Disk { .. } => ErrorKind::Other,
@@ -119,7 +127,8 @@ impl From<ChangeError> for CheckpointError {
         match error {
             ChangeError::File { path, why } => Self::File { path, why },
             ChangeError::Path { path, why } => Self::Path { path, why },
-            ChangeError::Disk { why } | ChangeError::DiskFull { why } => Self::Disk { why },
+            ChangeError::Disk { why } => Self::Disk { why },
+            ChangeError::DiskFull { why } => Self::DiskFull { why },
             ChangeError::Stopped => Self::Stopped,
             ChangeError::TooMany => Self::TooMany,
             error @ (ChangeError::Changed { .. }

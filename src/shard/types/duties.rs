@@ -306,6 +306,8 @@ pub(crate) enum SendError {
         /// Answer of the last node.
         why: String,
     },
+    /// The program of the one node that was asked takes no requests.
+    NotServed,
     /// A node may have taken the request, and has not answered in time.
     Unknown,
     /// This node gave no answer.

@@ -9,7 +9,7 @@ use super::reply::{NODE_STOPPED, NoAnswer};
 use super::sync::SyncError;
 use super::tail::{FollowError, TailError};
 use crate::base::config::ConfigError;
-use crate::base::error::{Classified, ErrorKind, convertible};
+use crate::base::error::{Classified, Error, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::base::problems::{Action, Tools};
 use crate::raft;
@@ -111,6 +111,12 @@ pub enum OpenError {
         /// Purpose of the space.
         why: String,
     },
+    /// The process has reached its limit of open files.
+    #[error("{why}")]
+    TooManyOpenFiles {
+        /// Operation that has failed.
+        why: String,
+    },
     /// The cluster has other members, and the builder would found a second one on an empty root.
     #[error("the cluster has other members: {FOUNDS_ALONE}")]
     FoundsAlone,
@@ -136,34 +142,48 @@ impl OpenError {
     /// Returns a function for `map_err`, for the files of a group below `path`.
     pub(crate) fn group(path: &Path) -> impl FnOnce(raft::OpenError) -> Self {
         let path = path.to_owned();
-        move |error| {
-            let why = error.to_string();
-            if error.is_damage() {
-                Self::Damaged { path, why }
-            } else {
-                Self::files(&path, error.is_disk_full(), &why)
-            }
+        move |error| match error.is_damage() {
+            true => Self::Damaged { path, why: error.to_string() },
+            false => Self::files(&path, error),
         }
     }
 
-    /// Returns the error for a root that cannot be used, for lack of disk space or for another reason.
-    pub(crate) fn root(root: &Path, is_disk_full: bool, why: &dyn fmt::Display) -> Self {
-        let root = root.to_owned();
-        let why = why.to_string();
-        if is_disk_full { Self::DiskFull { path: root, why } } else { Self::Root { root, why } }
+    /// Returns the error for a root that cannot be used.
+    pub(crate) fn root(root: &Path, error: impl Into<Error>) -> Self {
+        Self::at(root, &error.into(), |root, why| Self::Root { root, why })
     }
 
-    /// Returns the error for files below `path` that cannot be opened, for lack of disk space or for another reason.
-    pub(crate) fn files(path: &Path, is_disk_full: bool, why: &dyn fmt::Display) -> Self {
-        let path = path.to_owned();
-        let why = why.to_string();
-        if is_disk_full { Self::DiskFull { path, why } } else { Self::Files { path, why } }
+    /// Returns the error for files below `path` that cannot be opened.
+    pub(crate) fn files(path: &Path, error: impl Into<Error>) -> Self {
+        Self::at(path, &error.into(), |path, why| Self::Files { path, why })
     }
 
     /// Returns a function for `map_err`, for a disk operation below `path`.
     pub(crate) fn disk(path: &Path) -> impl FnOnce(Errno) -> Self {
         let path = path.to_owned();
-        move |errno| Self::files(&path, errno.is_disk_full(), &errno)
+        move |errno| Self::files(&path, errno)
+    }
+
+    /// Returns the error for a core that does not start.
+    pub(crate) fn core(error: &(dyn std::error::Error + 'static)) -> Self {
+        Self::Core { why: error.to_string() }.unless_out_of_files(Errno::behind(error))
+    }
+
+    /// Returns this error, or `TooManyOpenFiles` with its text if that is the cause.
+    pub(crate) fn unless_out_of_files(self, errno: Option<Errno>) -> Self {
+        if errno == Some(Errno::TOO_MANY_FILES) {
+            Self::TooManyOpenFiles { why: self.to_string() }
+        } else {
+            self
+        }
+    }
+
+    /// Returns the variant for a lack of space or of descriptors, and `other` for any other error.
+    fn at(path: &Path, error: &Error, other: fn(PathBuf, String) -> Self) -> Self {
+        match error.kind() == ErrorKind::DiskFull {
+            true => Self::DiskFull { path: path.to_owned(), why: error.to_string() },
+            false => other(path.to_owned(), error.to_string()).unless_out_of_files(error.errno().map(Errno)),
+        }
     }
 }
 
@@ -176,6 +196,7 @@ impl Classified for OpenError {
             | Self::Plain { .. }
             | Self::Root { .. } => ErrorKind::Config,
             Self::Damaged { .. } => ErrorKind::Damaged,
+            Self::TooManyOpenFiles { .. } => ErrorKind::TooManyOpenFiles,
             Self::DiskFull { .. } => ErrorKind::DiskFull,
             Self::FoundsAlone | Self::OlderMember { .. } => ErrorKind::Conflict,
             Self::NotReady { .. } => ErrorKind::Unavailable,

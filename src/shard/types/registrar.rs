@@ -64,6 +64,9 @@ pub enum EnqueueError {
         /// Error of the disk.
         why: String,
     },
+    /// The disk has no room for the queue.
+    #[error("the disk of this node is full; delete files, or add space")]
+    DiskFull,
     /// The writer lease is on, and this node does not hold it for the shard.
     #[error(fmt = not_the_writer)]
     NotHolder {
@@ -96,6 +99,7 @@ impl Classified for EnqueueError {
             Self::Invalid { .. } => ErrorKind::InvalidInput,
             Self::NotHolder { .. } => ErrorKind::Conflict,
             Self::Full | Self::Elsewhere(_) | Self::Stopped | Self::Busy => ErrorKind::Unavailable,
+            Self::DiskFull => ErrorKind::DiskFull,
             Self::Disk { .. } => ErrorKind::Other,
         }
     }

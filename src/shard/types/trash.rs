@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::change::ChangeError;
 use super::reply::NoAnswer;
-use crate::base::error::{Classified, ErrorKind, convertible};
+use crate::base::error::{Classified, Error, ErrorKind, convertible};
 use crate::base::ids::{Digest, SegmentId};
 use crate::store::segment::{SegmentVersion, TrashCause};
 
@@ -107,6 +107,8 @@ pub struct NotRestored {
     pub path: String,
     /// Reason, with what helps.
     pub why: String,
+    /// Kind of the reason. A node of version 0.1.19 tells none.
+    pub kind: Option<ErrorKind>,
 }
 
 /// Error of a call about the trash.
@@ -128,6 +130,12 @@ pub enum TrashError {
         /// Reason.
         why: String,
     },
+    /// The disk that is to get the files is full.
+    #[error("{why}")]
+    DiskFull {
+        /// Reason.
+        why: String,
+    },
     /// This node did not answer.
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
@@ -139,6 +147,7 @@ impl Classified for TrashError {
             Self::Change(error) => error.kind(),
             Self::Watched { .. } => ErrorKind::Conflict,
             Self::NoAnswer(_) => ErrorKind::Unavailable,
+            Self::DiskFull { .. } => ErrorKind::DiskFull,
             Self::Failed { .. } => ErrorKind::Other,
         }
     }
@@ -161,9 +170,19 @@ impl TrashedFile {
 impl TrashRestored {
     /// Counts a file that was not restored.
     pub fn fail(&mut self, path: impl Into<String>, why: impl fmt::Display) {
+        self.fail_with(path, Error::new(ErrorKind::Other, why));
+    }
+
+    /// Counts a file that an error has kept from being restored.
+    pub(crate) fn fail_with(&mut self, path: impl Into<String>, error: impl Into<Error>) {
+        let error: Error = error.into();
         self.failed += 1;
         if self.failures.len() < NAMED_MAX {
-            self.failures.push(NotRestored { path: path.into(), why: why.to_string() });
+            self.failures.push(NotRestored {
+                path: path.into(),
+                why: error.to_string(),
+                kind: Some(error.kind()),
+            });
         }
     }
 }
@@ -173,6 +192,13 @@ impl TrashError {
     #[must_use]
     pub fn failed(why: impl fmt::Display) -> Self {
         Self::Failed { why: why.to_string() }
+    }
+
+    /// Returns the error for a disk that refuses.
+    pub(crate) fn disk(error: impl Into<Error>) -> Self {
+        let error: Error = error.into();
+        let why = error.to_string();
+        if error.kind() == ErrorKind::DiskFull { Self::DiskFull { why } } else { Self::Failed { why } }
     }
 }
 

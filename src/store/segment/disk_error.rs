@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::uring::Errno;
 
 /// Operation on the disk.
@@ -61,6 +62,18 @@ impl DiskError {
         self.errno.is_disk_full()
     }
 }
+
+impl Classified for DiskError {
+    fn kind(&self) -> ErrorKind {
+        ErrorKind::Other
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Some(self.errno.0)
+    }
+}
+
+convertible!(DiskError);
 
 /// Returns a function for `map_err` that adds the operation and the file to the kernel's error.
 pub(super) fn failed(doing: Doing, path: impl fmt::Display) -> impl FnOnce(Errno) -> DiskError {

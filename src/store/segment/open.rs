@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Nanos, ShardId, UnixNanos};
 use crate::base::limits::STORE_LOCK_ATTEMPTS;
 use crate::uring::{Core, Dir, Errno, File, OpenOptions, sleep};
@@ -294,3 +295,19 @@ impl OpenError {
         }
     }
 }
+
+impl Classified for OpenError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Locked { .. } => ErrorKind::Conflict,
+            Self::TwoFileSystems { .. } => ErrorKind::Config,
+            Self::Disk(_) => ErrorKind::Other,
+        }
+    }
+
+    fn errno(&self) -> Option<i32> {
+        Errno::behind(self).map(|errno| errno.0)
+    }
+}
+
+convertible!(OpenError);

@@ -1,7 +1,6 @@
 //! Tests a process under signals, a service manager, a missing name and a limit of open files.
 
 use std::fs::{self, File};
-use std::io;
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
@@ -97,7 +96,7 @@ fn a_problem_from_a_lack_of_descriptors_names_their_limit() {
     let engine = nodes.open(1);
     let reporter = engine.problem_reporter();
     for (errno, remedy) in [(libc::EMFILE, "limit of open files"), (libc::EIO, "check the disk")] {
-        let message = format!("a\u{2028}b: {}", io::Error::from_raw_os_error(errno));
+        let message = format!("a\u{2028}b: {}", ringway::admin::host::Errno(errno));
         reporter.set([Problem::new(ProblemKind::RecordUnwritable, message, "check the disk")]);
         let lines = Problem::lines(&engine.problems()).concat();
         assert!(lines.contains(remedy) && lines.contains(r"a\u{2028}b"), "{lines}");

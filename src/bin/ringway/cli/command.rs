@@ -225,10 +225,12 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            let exit = failure.final_exit();
-            let failure = Failure { message: open_files::explain(failure.message), ..failure };
+            let failure = match failure.kind == ringway::ErrorKind::TooManyOpenFiles {
+                true => Failure { message: open_files::explain(&failure.message), ..failure },
+                false => failure,
+            };
             log::finish(Some(&failure.last_lines(output)));
-            exit.into()
+            failure.exit.into()
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::base::backoff::Backoff;
 use crate::base::ids::{Nanos, NodeId};
+use crate::base::remote_reason::RemoteReason;
 use crate::node::control::question::{CAPABILITIES, Question, report_of};
 use crate::node::state::control::Control;
 use crate::raft::CallError;
@@ -62,7 +63,10 @@ pub(crate) async fn read_at(
     let known = group.agreed_members().remove(&member);
     let known = known.ok_or_else(|| not_taken("there is no such node".to_owned()))?;
     let answer = group.ask_for_content((member, &known), Question::Read(bytes).encode(), within).await;
-    answer.map_err(|error| not_taken(error.to_string()))
+    answer.map_err(|error| match error.reason() == RemoteReason::NotServed {
+        true => SendError::NotServed,
+        false => not_taken(error.to_string()),
+    })
 }
 
 /// Returns whether a member answers within this time.

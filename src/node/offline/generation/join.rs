@@ -4,7 +4,6 @@
 //! segments stay: they are not fetched again. This happens by itself only if nothing is lost by it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use super::growing::is_further;
 use super::query::asking_transport;
@@ -53,21 +52,22 @@ pub(crate) async fn enter(
     root: &Dir,
     identity: Identity,
 ) -> Result<(Identity, Lineage), OpenError> {
-    let refused = |why: &dyn fmt::Display| OpenError::root(&config.root, false, why);
-    let stored = match RootGeneration::load(root).await.map_err(|error| refused(&error))? {
-        Some(stored) => stored,
-        None if identity.is_recovered => {
-            return Err(refused(&"the file `generation` is missing; start the node with an empty root"));
-        }
-        None => return Ok((identity, Lineage::default())),
-    };
+    let refused = |why: &str| OpenError::Root { root: config.root.clone(), why: why.to_owned() };
+    let stored =
+        match RootGeneration::load(root).await.map_err(|error| OpenError::root(&config.root, error))? {
+            Some(stored) => stored,
+            None if identity.is_recovered => {
+                return Err(refused("the file `generation` is missing; start the node with an empty root"));
+            }
+            None => return Ok((identity, Lineage::default())),
+        };
     match stored.phase {
         Phase::Present => Ok((identity, stored.lineage)),
         Phase::Recovering => {
-            Err(refused(&"`ringway recover` was interrupted on this root; run it again, with --yes"))
+            Err(refused("`ringway recover` was interrupted on this root; run it again, with --yes"))
         }
         Phase::Next => {
-            let failed = |error: RootError| OpenError::root(&config.root, error.is_disk_full(), &error);
+            let failed = |error: RootError| OpenError::root(&config.root, error);
             let only_here = only_here(config, &stored).await.map_err(failed)?;
             let appends = appends_only_here(config, root, &stored).await.map_err(failed)?;
             let shards = only_here.iter().map(|one| one.shard).chain(appends.iter().map(|one| one.shard));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use crate::base::config::NodeConfig;
 use crate::base::ids::{Digest, ShardId};
-use crate::node::offline::stopped_root::{RootError, group_error, open};
+use crate::node::offline::stopped_root::{RootError, open};
 use crate::node::root::layout::beside;
 use crate::shard::logged_contents;
 use crate::state::manifest::{Entry, State};
@@ -35,7 +35,7 @@ pub(super) async fn missing_files(
             break;
         }
         let logged = logged_contents(kernel(), shard, &open(path).await?).await;
-        let logged = logged.map_err(|why| group_error(path, why))?;
+        let logged = logged.map_err(|why| RootError::Group { path: path.clone(), why })?;
         let any = BTreeSet::from_iter(logged.values());
         // An object lands from any entry with its content, and another file from its own entry only.
         missing.retain(|entry| match entry.is_object() {

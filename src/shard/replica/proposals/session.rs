@@ -274,7 +274,8 @@ fn left_behind(
 }
 
 fn disk(errno: Errno) -> ChangeError {
-    ChangeError::Disk { why: format!("the session's file: {errno}") }
+    let why = format!("the session's file: {errno}");
+    if errno.is_disk_full() { ChangeError::DiskFull { why } } else { ChangeError::Disk { why } }
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Digest, output: Output) -> Result<(), Failure> {
             Ok((digest, bytes)) => {
                 digests.push(FileDigest { path, digest: digest.to_string(), kind, bytes, name });
             }
-            Err(error) => failures.push(Failure::failed(error).at(path)),
+            Err(error) => failures.push(Failure::from(error).at(path)),
         }
     }
     let report = FileDigests { digests };
@@ -68,8 +68,8 @@ pub(crate) fn run(args: &Digest, output: Output) -> Result<(), Failure> {
             .iter()
             .try_for_each(|line| write_line(out, &line.digest, line.name.as_os_str().as_bytes()))
     })?;
-    let lines: Vec<_> = failures.into_iter().map(|failure| failure.message).collect();
-    if lines.is_empty() { Ok(()) } else { Err(Failure::failed(lines.join("\nringway: "))) }
+    let lines: Vec<_> = failures.iter().map(|failure| failure.message.clone()).collect();
+    failures.into_iter().next().map_or(Ok(()), |first| Err(first.with_message(lines.join("\nringway: "))))
 }
 
 /// Writes a line in the format of sha256sum, with the name byte for byte. If the name contains a line break or a
@@ -94,7 +94,7 @@ fn collect(path: &Path, files: &mut Vec<PathBuf>, failures: &mut Vec<Failure>) {
     match below(path) {
         Ok(None) => files.push(path.to_owned()),
         Ok(Some(inside)) => inside.iter().for_each(|path| collect(path, files, failures)),
-        Err(error) => failures.push(Failure::failed(error).at(path.display())),
+        Err(error) => failures.push(Failure::from(error).at(path.display())),
     }
 }
 

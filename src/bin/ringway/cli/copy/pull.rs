@@ -115,7 +115,7 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
         if matches!(error, PullError::Plain { .. }) {
             return args::plain_refused(&error);
         }
-        let failure = Failure::new(exit_of(&error), error);
+        let failure = Failure::from(error);
         if failure.exit == Exit::DiskFull { failure.at(args.dest.display()) } else { failure }
     })?;
     print(output, &outcome, |out| tell_people(&outcome, out))?;
@@ -192,18 +192,5 @@ fn rate(fetched: u64, seconds: f64) -> String {
     match fetched > 0 && seconds > 0.0 {
         true => format!(", {}/s verified", bytes((fetched as f64 / seconds) as u64)),
         false => String::new(),
-    }
-}
-
-#[expect(clippy::wildcard_enum_match_arm, reason = "the library's error may grow")]
-fn exit_of(error: &PullError) -> Exit {
-    match error {
-        PullError::Secret { .. } => Exit::Config,
-        PullError::Pattern(_) => Exit::Usage,
-        PullError::Refused { .. } => Exit::Auth,
-        PullError::Unreachable { .. } | PullError::Busy { .. } => Exit::Unreachable,
-        PullError::DiskFull => Exit::DiskFull,
-        PullError::Interrupted => Exit::Interrupted,
-        _ => Exit::Failed,
     }
 }

@@ -81,8 +81,7 @@ pub(crate) fn run(mut args: Serve, output: Output, quiet: bool) -> Result<(), Fa
             if matches!(error, ServeError::Plain { .. }) {
                 return args::plain_refused(&error);
             }
-            let exit = if matches!(error, ServeError::Secret { .. }) { Exit::Config } else { Exit::Failed };
-            Failure::new(exit, error)
+            Failure::from(error)
         },
     )?;
     has_listened

@@ -61,7 +61,7 @@ pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
     check_fit(&version, path, args)?;
     let mut target = Target::new(path, args.from > 0);
     version.write(args.from, &mut target)?;
-    target.finish().map_err(Failure::failed)
+    Ok(target.finish()?)
 }
 
 /// Refuses to append to other bytes than those of the version. A file without bytes gets only the end.
@@ -116,10 +116,10 @@ impl<'a> Version<'a> {
         let first = u32::try_from(from / size).unwrap_or(u32::MAX);
         let mut skipped = usize::try_from(from % size).expect("less than a chunk");
         for chunk in first..self.chunks.count() {
-            out.write_all(&self.chunk(chunk)?[skipped..]).map_err(Failure::failed)?;
+            out.write_all(&self.chunk(chunk)?[skipped..])?;
             skipped = 0;
         }
-        out.flush().map_err(Failure::failed)
+        Ok(out.flush()?)
     }
 
     /// Reads so many bytes, which the version has, and returns whether they are its first ones. Only a chunk within

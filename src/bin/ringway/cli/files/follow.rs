@@ -156,8 +156,8 @@ impl<'a> Copy<'a> {
         let Some(path) = &args.to else { return Ok(copy) };
         let mut options = OpenOptions::new();
         options.read(copy.unproven > 0).append(true).create(true).mode(0o600);
-        let file = options.open(path).map_err(|error| failed(&error, path))?;
-        let found = file.metadata().map_err(|error| failed(&error, path))?.len();
+        let file = options.open(path).map_err(|error| Failure::from(error).at(path.display()))?;
+        let found = file.metadata().map_err(|error| Failure::from(error).at(path.display()))?.len();
         let stored = copy.place.offset.max(copy.unproven);
         if found < stored {
             return Err(copy.misfit(&format!("it has {found} bytes, and its place is after {stored}")));
@@ -172,7 +172,7 @@ impl<'a> Copy<'a> {
         let Some(state) = &self.state else { return Ok(()) };
         let text = match fs::read_to_string(state) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            text => text.map_err(|error| failed(&error, state))?,
+            text => text.map_err(|error| Failure::from(error).at(state.display()))?,
         };
         if let Ok(place) = text.trim().parse::<TailPlace>() {
             match self.args.to {
@@ -199,7 +199,8 @@ impl<'a> Copy<'a> {
         // The place goes back first: a longer copy is truncated at the next start.
         self.keep(place)?;
         let file = self.file.as_ref().filter(|_| self.unproven == 0);
-        file.map_or(Ok(()), |file| file.set_len(place.offset)).map_err(|error| failed(&error, &self.name))
+        file.map_or(Ok(()), |file| file.set_len(place.offset))
+            .map_err(|error| Failure::from(error).at(self.name.display()))
     }
 
     fn append(&mut self, bytes: &[u8], place: TailPlace) -> Result<(), Failure> {
@@ -212,7 +213,7 @@ impl<'a> Copy<'a> {
             Some(file) => file.write_all(bytes).and_then(|()| file.sync_data()),
             None => io::stdout().lock().write_all(bytes).and_then(|()| io::stdout().flush()),
         };
-        written.map_err(|error| failed(&error, &self.name))?;
+        written.map_err(|error| Failure::from(error).at(self.name.display()))?;
         self.keep(place)
     }
 
@@ -222,12 +223,13 @@ impl<'a> Copy<'a> {
         let left = usize::try_from(self.unproven - self.place.offset).unwrap_or(usize::MAX);
         let (compared, rest) = bytes.split_at(left.min(bytes.len()));
         let mut own = vec![0; compared.len()];
-        file.read_exact_at(&mut own, self.place.offset).map_err(|error| failed(&error, &self.name))?;
+        file.read_exact_at(&mut own, self.place.offset)
+            .map_err(|error| Failure::from(error).at(self.name.display()))?;
         if own != compared {
             return Err(self.misfit("the path has other bytes"));
         }
         if compared.len() == left {
-            file.set_len(self.unproven).map_err(|error| failed(&error, &self.name))?;
+            file.set_len(self.unproven).map_err(|error| Failure::from(error).at(self.name.display()))?;
             self.unproven = 0;
         }
         Ok(rest)
@@ -242,7 +244,8 @@ impl<'a> Copy<'a> {
         let stored = Stored { shard: self.args.shard.id, path: self.args.path.clone(), place };
         let text = serde_json::to_string(&stored).expect("plain values serialise") + "\n";
         let write = |file: &mut File| file.write_all(text.as_bytes());
-        replace_flushed(path, new.as_ref(), 0o600, write).map_err(|error| failed(&error, path))
+        replace_flushed(path, new.as_ref(), 0o600, write)
+            .map_err(|error| Failure::from(error).at(path.display()))
     }
 
     /// Returns the refusal to go on at the stored place.
@@ -251,10 +254,6 @@ impl<'a> Copy<'a> {
         let why = format!("it cannot go on with {:?}: {why}; remove {state} to begin again", self.args.path);
         Failure::new(Exit::Usage, why).at(self.name.display())
     }
-}
-
-fn failed(error: &io::Error, path: &Path) -> Failure {
-    Failure::failed(error).at(path.display())
 }
 
 /// Writes the growing files of a shard on a node, and what replicas and readers lack.

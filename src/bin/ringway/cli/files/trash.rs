@@ -9,18 +9,20 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ringway::admin::trash::{
-    TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashedFile, UnaskedNode,
+    NotRestored, TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashedFile,
+    UnaskedNode,
 };
+use ringway::internal::RemoteReason;
 use ringway::internal::buckets::bucket_of;
 use ringway::internal::with_folders;
 use ringway::status::TrashStatus;
-use ringway::{Digest, SegmentId, ShardId};
+use ringway::{Digest, ErrorKind, SegmentId, ShardId};
 use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, cluster_client, write_client_within};
 use crate::cli::process::confirm::Consent;
-use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
+use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::moment;
 use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
 use crate::daemon::{
@@ -125,8 +127,8 @@ struct Emptied {
 /// Trashes of a cluster, as a node's admin endpoint shows them.
 struct Remote {
     endpoint: Endpoint,
-    /// Exit code of a failed request for a page, which the trait's errors lack.
-    exit: OnceLock<Exit>,
+    /// First failed request for a page. The trait's errors lack its kind and its exit code.
+    failure: OnceLock<Failure>,
 }
 
 pub(crate) fn run(command: TrashCommand, output: Output) -> Result<(), Failure> {
@@ -139,11 +141,14 @@ pub(crate) fn run(command: TrashCommand, output: Output) -> Result<(), Failure> 
 
 impl Remote {
     fn new(node: &WriteArgs) -> Result<Self, Failure> {
-        Ok(Self { endpoint: cluster_client(node)?, exit: OnceLock::new() })
+        Ok(Self { endpoint: cluster_client(node)?, failure: OnceLock::new() })
     }
 
-    fn failure(&self, error: &TrashError) -> Failure {
-        Failure::new(self.exit.get().copied().unwrap_or(Exit::Failed), error)
+    fn failure(&self, error: TrashError) -> Failure {
+        match self.failure.get() {
+            Some(first) => first.clone().with_message(error),
+            None => Failure::from(error).with_exit(Exit::Failed),
+        }
     }
 
     /// Returns the shards of a command, each with the selection of its files.
@@ -176,7 +181,7 @@ impl Remote {
     fn among_buckets(&self, selection: TrashSelection) -> Result<BTreeMap<u32, TrashSelection>, Failure> {
         let for_buckets = self.endpoint.retry::<routes::Cluster>(&routes::NoBody)?.bucket_shards;
         let trashed =
-            |shard, selection| self.trashed(ShardId(shard), selection).map_err(|error| self.failure(&error));
+            |shard, selection| self.trashed(ShardId(shard), selection).map_err(|error| self.failure(error));
         let mut by_shard: BTreeMap<u32, TrashSelection> = BTreeMap::new();
         let mut empty = selection.clone();
         empty.paths.clear();
@@ -237,7 +242,7 @@ impl TrashSource for Remote {
             TrashListBody { shard: shard.0, after: after.map(str::to_owned), skipped: skipped.to_vec() };
         let page = self.endpoint.retry::<routes::Trash>(&body).map_err(Failure::from);
         page.map_err(|failure| {
-            let _first_counts = self.exit.set(failure.exit);
+            let _first_counts = self.failure.set(failure.clone());
             TrashError::failed(failure.message)
         })
     }
@@ -265,7 +270,7 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
     let remote = Remote::new(&args.node)?;
     let mut listed = Listed { files: Vec::new(), unasked: Vec::new() };
     for (shard, selection) in remote.select(args)? {
-        let listing = remote.trashed(ShardId(shard), &selection).map_err(|error| remote.failure(&error))?;
+        let listing = remote.trashed(ShardId(shard), &selection).map_err(|error| remote.failure(error))?;
         listed.files.extend(listing.files);
         listed.unasked.extend(listing.unasked);
     }
@@ -312,19 +317,20 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
 }
 
 fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
+    const NONE: &str = "no file was restored";
     let remote = Remote::new(&args.files.node)?;
     let mut shards = remote.select(&args.files)?;
     shards.values_mut().for_each(|selection| selection.overwrite = args.overwrite);
     let patient = remote.endpoint.within(WORK_TIMEOUT);
     let mut all = Restored { restored: 0, present: 0, failed: 0, shards: Vec::new() };
-    let mut exit = None;
+    let mut failures = Vec::new();
     for (&shard, selection) in &shards {
         let done = match &args.to {
             Some(dir) => {
                 let dir = dir.join(format!("shard-{shard:04}"));
                 remote
                     .restore_trashed_to(ShardId(shard), selection, &dir)
-                    .map_err(|error| remote.failure(&error))
+                    .map_err(|error| remote.failure(error))
             }
             None => {
                 let body = TrashRestoreBody { shard, selection: selection.clone() };
@@ -332,19 +338,21 @@ fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
             }
         };
         let error = done.as_ref().err().map(|failure| failure.message.clone());
-        exit = exit.or(done.as_ref().err().map(|failure| failure.exit));
+        failures.extend(done.as_ref().err().cloned());
         let done: TrashRestored = done.unwrap_or_default();
         (all.restored, all.present) = (all.restored + done.restored, all.present + done.present);
         all.failed += done.failed;
         all.shards.push(ShardRestored { shard, done, error });
     }
     print(output, &all, |out| write_restored(out, &all))?;
-    let mut reasons =
-        all.shards.iter().flat_map(|one| one.done.failures.iter().map(|file| &file.why).chain(&one.error));
-    if let Some(why) = reasons.find(|why| tells_of_full_disk(why)) {
-        return Err(Failure::new(Exit::DiskFull, shown(why)));
+    let mut files = all.shards.iter().flat_map(|one| &one.done.failures);
+    let of_file = files.find(|file| is_for_space(file)).map(|file| Failure::new(Exit::DiskFull, &file.why));
+    if let Some(full) =
+        of_file.or(failures.iter().find(|failure| failure.kind == ErrorKind::DiskFull).cloned())
+    {
+        return Err(Failure { message: shown(&full.message), ..full });
     }
-    match (all.restored + all.present > 0, exit) {
+    match (all.restored + all.present > 0, failures.into_iter().next()) {
         (true, None)
             if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &shards[&one.shard])) =>
         {
@@ -355,7 +363,15 @@ fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
         (false, None) if all.failed == 0 => {
             Err(Failure::failed("no such file is in the trash; see `ringway trash list`"))
         }
-        (false, exit) => Err(Failure::new(exit.unwrap_or(Exit::Failed), "no file was restored")),
+        (false, first) => Err(first.map_or(Failure::failed(NONE), |first| first.with_message(NONE))),
+    }
+}
+
+/// Returns whether a file was not restored because a disk is full.
+fn is_for_space(file: &NotRestored) -> bool {
+    match file.kind {
+        Some(kind) => kind == ErrorKind::DiskFull,
+        None => RemoteReason::decode(&file.why) == RemoteReason::DiskFull,
     }
 }
 
@@ -425,8 +441,8 @@ pub(crate) fn trashed(
     shard: u32,
     selection: &TrashSelection,
 ) -> Result<TrashListing, Failure> {
-    let remote = Remote { endpoint: endpoint.within(WORK_TIMEOUT), exit: OnceLock::new() };
-    remote.trashed(ShardId(shard), selection).map_err(|error| remote.failure(&error))
+    let remote = Remote { endpoint: endpoint.within(WORK_TIMEOUT), failure: OnceLock::new() };
+    remote.trashed(ShardId(shard), selection).map_err(|error| remote.failure(error))
 }
 
 /// Writes the line of `ringway status` about the trash, if it has files.

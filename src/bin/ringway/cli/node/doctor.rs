@@ -35,7 +35,7 @@ pub(crate) fn run(args: &Doctor, output: Output) -> Result<(), Failure> {
         Some(config) => Some(daemon::load(config)?),
         None => daemon::load_installed(),
     };
-    let mut report = HostChecks { checks: doctor(&args.dir).map_err(Failure::failed)? };
+    let mut report = HostChecks { checks: doctor(&args.dir)? };
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     report.checks.extend(node.map(|loaded| check_cores(loaded.node.cores.count.into(), processors)));
     output::print(output, &report, |out| report.checks.iter().try_for_each(|check| write_check(out, check)))?;

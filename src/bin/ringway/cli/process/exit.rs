@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::{fmt, io};
 
-use ringway::{ChangeError, Error, ErrorKind};
+use ringway::{Error, ErrorKind};
 use serde::Serialize;
 
 use super::output::Output;
@@ -69,7 +69,7 @@ impl Exit {
 }
 
 /// Failure of a command. Every error of the library converts to it, with the exit code of its kind.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
     pub(crate) kind: ErrorKind,
@@ -102,6 +102,11 @@ impl Failure {
         Self { message: format!("{what}: {}", self.message), ..self }
     }
 
+    /// Replaces the message, and keeps the rest.
+    pub(crate) fn with_message(self, message: impl fmt::Display) -> Self {
+        Self { message: message.to_string(), ..self }
+    }
+
     /// Sets the code that the step has for all kinds. A full disk keeps its own, whichever step has met it.
     pub(crate) fn with_exit(self, exit: Exit) -> Self {
         if self.kind == ErrorKind::DiskFull { self } else { Self { exit, ..self } }
@@ -126,19 +131,6 @@ impl Failure {
             }
         }
     }
-
-    /// Returns the code with which the process ends. A full disk has its own, whichever step has met it.
-    pub(crate) fn final_exit(&self) -> Exit {
-        let is_general = matches!(self.exit, Exit::Failed | Exit::Unreachable);
-        if is_general && tells_of_full_disk(&self.message) { Exit::DiskFull } else { self.exit }
-    }
-}
-
-/// Whether a reason is a full disk. The answers of nodes and many errors of the library have it as a text only.
-pub(crate) fn tells_of_full_disk(why: &str) -> bool {
-    let kernel = [libc::ENOSPC, libc::EDQUOT].map(|code| io::Error::from_raw_os_error(code).to_string());
-    let reserve = ChangeError::DiskFull { why: String::new() }.to_string();
-    kernel.iter().chain([&reserve]).any(|words| why.contains(words))
 }
 
 /// Returns a function that turns an error of the system into a failure that names the path.
@@ -166,14 +158,29 @@ impl From<Exit> for ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use ringway::ChangeError;
+
     use super::*;
 
     #[test]
-    fn a_full_disk_has_its_code_also_as_the_text_of_a_node() {
-        let reserve = ChangeError::DiskFull { why: "node 1 has no room".to_owned() };
-        assert_eq!(Failure::new(Exit::Unreachable, reserve).final_exit(), Exit::DiskFull);
-        let of = |code| Failure::failed(io::Error::from_raw_os_error(code)).at("file").final_exit();
-        assert_eq!([libc::EDQUOT, libc::EIO].map(of), [Exit::DiskFull, Exit::Failed]);
+    fn the_kind_gives_the_code_and_no_text_does() {
+        let full = || ChangeError::DiskFull { why: "node 1 has no room".to_owned() };
+        assert_eq!(Failure::from(full()).with_exit(Exit::Unreachable).exit, Exit::DiskFull);
+        assert_eq!(Failure::failed(full()).exit, Exit::Failed);
+        let of = |code| Failure::from(io::Error::from_raw_os_error(code)).at(full()).exit;
+        assert_eq!(
+            [libc::EDQUOT, libc::EIO, libc::EINVAL].map(of),
+            [Exit::DiskFull, Exit::Failed, Exit::Failed]
+        );
+    }
+
+    #[test]
+    fn the_last_line_is_a_document_in_ascii() {
+        let failure =
+            Failure::from(io::Error::from_raw_os_error(libc::ENOSPC)).with_message("a\u{202e}\n\u{1f4be}");
+        let document = r#"{"version":1,"error":"a\u202e\n\ud83d\udcbe","kind":"disk_full","errno":28}"#;
+        assert_eq!(failure.last_lines(Output::Json).lines().last(), Some(document));
+        assert_eq!(failure.last_lines(Output::Text), format!("ringway: {}", failure.message));
     }
 
     #[test]

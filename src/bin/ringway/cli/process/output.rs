@@ -123,7 +123,7 @@ pub(crate) fn write(text: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Resu
     let mut out = io::stdout().lock();
     match text(&mut out).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Failure::failed(format!("standard output: {error}")))
+            Err(Failure::from(error).at("standard output"))
         }
         Ok(()) | Err(_) => Ok(()),
     }

@@ -191,7 +191,7 @@ impl Runner {
         // The new engine reads its configuration anyway, and could die before it has handlers.
         self.signals.pass_on(None);
         ProcessGroup::start(command, lock.as_fd(), terminal, self.signals.ignores_hang_up)
-            .map_err(|error| Failure::failed(error).at(unstarted))
+            .map_err(|error| Failure::from(error).at(unstarted))
     }
 
     /// Waits until the engine has to stop.
