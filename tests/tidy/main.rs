@@ -12,6 +12,7 @@ mod bindings;
 mod can_fail;
 mod circles;
 mod coverage;
+mod errors;
 mod layers;
 mod levels;
 mod links;

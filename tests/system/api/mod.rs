@@ -10,6 +10,7 @@ mod busy_store;
 mod changes;
 mod checkpoint;
 mod conditions;
+mod error_kinds;
 mod errors;
 mod events;
 mod file_calls;

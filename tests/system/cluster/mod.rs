@@ -19,6 +19,7 @@ mod cuts;
 mod drain;
 mod engine_moves;
 mod engine_section;
+mod error_kinds;
 mod failover;
 mod first_cut;
 mod first_start;
