@@ -89,7 +89,7 @@ impl Host {
         for core in node.cores {
             let name = format!("ringway-{}", core.index());
             let started = thread::Builder::new().name(name).spawn(move || run(core));
-            threads.push(started.map_err(|error| OpenError::Core { why: error.to_string() })?);
+            threads.push(started.map_err(|error| OpenError::core(&error))?);
         }
         let executors = Executors(threads);
         match node.engine.wait() {

@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 use serde::{Deserialize, Serialize};
 
 use crate::base::error::{Error, ErrorKind};
+use crate::base::remote_reason::RemoteReason;
 
 /// Refusal of a request.
 #[derive(Clone, Debug)]
@@ -64,7 +65,10 @@ impl Refusal {
     /// The content is no refusal.
     pub fn decode(status: u16, content: &[u8]) -> Result<Self, serde_json::Error> {
         let ErrorBody { error, kind, errno } = serde_json::from_slice(content)?;
-        let kind = kind.unwrap_or(kind_of(status));
+        let kind = kind.unwrap_or_else(|| match RemoteReason::decode(&error) == RemoteReason::DiskFull {
+            true => ErrorKind::DiskFull,
+            false => kind_of(status),
+        });
         Ok(Self { status, error: Error::new(kind, error).with_errno(errno) })
     }
 

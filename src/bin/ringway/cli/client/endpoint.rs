@@ -375,7 +375,7 @@ impl Endpoint {
     fn unreachable(&self, error: &ureq::Error) -> RequestError {
         let hint = if is_refused(error) {
             "; does the node run?"
-        } else if error.to_string().contains("invalid peer certificate") {
+        } else if is_of_certificate(error) {
             "; the node's certificate must be valid, name this host, and come from the given authority"
         } else if matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)) {
             "; is this the address `admin` of its configuration? With TLS, give --authority-file"
@@ -484,6 +484,16 @@ pub(crate) fn write_client_within(args: &WriteArgs, timeout: Duration) -> Result
 /// Returns a date of HTTP in seconds since 1970.
 fn seconds_of(date: &str) -> Option<u64> {
     Some(httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}
+
+/// Returns whether this client has refused the node's certificate.
+fn is_of_certificate(error: &ureq::Error) -> bool {
+    let is_invalid = |error: &rustls::Error| matches!(error, rustls::Error::InvalidCertificate(_));
+    // rustls wraps the error of a handshake into one of I/O.
+    let wraps =
+        |error: &io::Error| error.get_ref().and_then(|inner| inner.downcast_ref()).is_some_and(is_invalid);
+    matches!(error, ureq::Error::Rustls(error) if is_invalid(error))
+        || matches!(error, ureq::Error::Io(error) if wraps(error))
 }
 
 fn is_refused(error: &ureq::Error) -> bool {
