@@ -102,7 +102,7 @@ impl From<ChangeError> for Error {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the library's error may grow")]
     fn from(error: ChangeError) -> Self {
         let code = match error {
-            // A client that still waits shares its id with another process. SDKs repeat this code, and no node does.
+            // A client that still waits shares its id with another process. SDKs retry this code, and no node does.
             _ if error.is_superseded() => Code::RequestTimeout,
             // A client knows nothing of the changes in a batch.
             ChangeError::Refused { why, .. } => return Code::InvalidArgument.because(why),

@@ -51,7 +51,7 @@ impl Attempt {
     /// Returns the terms of a change of a path. `asked` describes its content or its source.
     ///
     /// A plain write that comes straight from its client leaves no receipt, so that such writes share entries of the
-    /// log. Neither does one that no client can repeat by name.
+    /// log. Neither does one that no client can retry by name.
     pub(super) fn of(
         call: &Call,
         path: &str,
@@ -78,14 +78,14 @@ impl Attempt {
         Self { token, turn, ..Self::plain(call) }
     }
 
-    /// Commits a batch, and repeats it for as long as that is safe.
+    /// Commits a batch, and retries it for as long as that is safe.
     pub(super) async fn commit<F: Future<Output = Result<Batch, ChangeError>>>(
         &self,
         shard: &Shard,
         make: impl Fn() -> F,
     ) -> Result<(), ChangeError> {
         let attempt = |_| async {
-            // The core asks again before it proposes. This look only saves the work on a content.
+            // The core asks again before it proposes. This check only saves the work on a content.
             if (self.has_left)() {
                 return Err(ChangeError::Refused { ordinal: None, why: "the client has left".to_owned() });
             } else if self.grant.as_ref().is_some_and(|grant| grant.has_ended()) {
@@ -129,7 +129,7 @@ impl Attempt {
     }
 }
 
-/// Returns whether a request copies from another bucket. Its repetition waits for it, and must not copy again.
+/// Returns whether a request copies from another bucket. Its retry waits for it, and must not copy again.
 fn may_take_long(call: &Call) -> bool {
     let source = call.head.header("x-amz-copy-source").map(|source| source.trim_start_matches('/'));
     source.is_some_and(|source| source.split('/').next() != Some(&call.head.bucket))

@@ -33,7 +33,7 @@ use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 
 /// Time-out of each wait in which no bytes move. A write may wait three times, and clients give up after 30 s.
-const WITHIN: Nanos = Nanos::from_secs(8);
+const CALL_TIMEOUT: Nanos = Nanos::from_secs(8);
 /// Largest body that is read for its signature, if no header tells its SHA-256.
 const UNTOLD_BYTES_MAX: usize = 1 << 20;
 /// Most such bodies that are read at a time.
@@ -75,7 +75,7 @@ pub(super) struct Call {
     pub(super) relayed: Option<Relayed>,
     /// Name that all attempts of this request have, and whether another one may have come before.
     pub(super) name: String,
-    pub(super) may_be_repeated: bool,
+    pub(super) may_be_retry: bool,
     /// Random name that this attempt has got from the first node that it reached.
     pub(super) request: String,
     pub(super) sender: Arc<Sender>,
@@ -119,7 +119,11 @@ impl Service {
         let wanted =
             self.rules().settings.shards.as_ref().map(|all| all.iter().copied().map(ShardId).collect());
         let admin = self.engine.admin();
-        let known = if fixes { admin.fix_bucket_shards(wanted, WITHIN) } else { admin.bucket_shards(WITHIN) };
+        let known = if fixes {
+            admin.fix_bucket_shards(wanted, CALL_TIMEOUT)
+        } else {
+            admin.bucket_shards(CALL_TIMEOUT)
+        };
         let unknown = |why| Code::ServiceUnavailable.because(format_args!("no shards for buckets: {why}"));
         let known = known.await.map_err(unknown)?;
         Ok(if known.is_empty() { &[] } else { self.shards.get_or_init(|| known) })
@@ -131,7 +135,8 @@ impl Service {
             |_| Code::SlowDown.because("too many bodies without `x-amz-content-sha256` are on their way");
         let _place = (!body.is_end_stream()).then(|| self.untold.try_acquire()).transpose().map_err(busy)?;
         let slow = |_| Code::RequestTimeout.because("a body without `x-amz-content-sha256` may take 30 s");
-        let read = timeout(payload::SILENCE, payload::whole(body, UNTOLD_BYTES_MAX)).await.map_err(slow)?;
+        let read =
+            timeout(payload::READ_TIMEOUT, payload::whole(body, UNTOLD_BYTES_MAX)).await.map_err(slow)?;
         read.map_err(explain_untold)
     }
 
@@ -142,7 +147,7 @@ impl Service {
     }
 
     pub(super) fn shard(&self, id: ShardId) -> Result<Shard> {
-        Ok(self.engine.shard(id).map_err(|why| Code::ServiceUnavailable.because(why))?.within(WITHIN))
+        Ok(self.engine.shard(id).map_err(|why| Code::ServiceUnavailable.because(why))?.within(CALL_TIMEOUT))
     }
 }
 
@@ -179,7 +184,7 @@ impl Call {
         let operation = operation_of(&head, &key, &service.ignored)?;
         let given = relayed.as_ref().map(|(_, name)| name.clone());
         let given = given.or_else(|| head.header(INVOCATION).map(|id| digest_of(&[&key.id, id])));
-        let may_be_repeated = given.is_some();
+        let may_be_retry = given.is_some();
         let name = given.unwrap_or_else(|| id.to_owned());
         let relayed = relayed.map(|(task, _)| task);
         let request = head.header(REQUEST).filter(|_| relayed.is_some()).unwrap_or(id).to_owned();
@@ -196,7 +201,7 @@ impl Call {
             chain,
             relayed,
             name,
-            may_be_repeated,
+            may_be_retry,
             request,
             sender: Arc::new(sender.clone()),
         };

@@ -15,7 +15,7 @@ use crate::shard::types::condition::Condition;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::lookup::SegmentInfo;
 
-/// Number of times that a key may get another version between the look at it and the commit.
+/// Number of times that a key may get another version between its read and the commit.
 pub(super) const RACES_MAX: usize = 16;
 
 /// Change of one path.
@@ -40,7 +40,7 @@ impl<'a> Change<'a> {
         asked: impl FnOnce() -> String,
     ) -> Self {
         let attempt = Attempt::of(call, path, conditions, asked);
-        let may_be_done = attempt.token.is_some() && call.may_be_repeated;
+        let may_be_done = attempt.token.is_some() && call.may_be_retry;
         Self { shard, path, conditions, attempt, may_be_done, has_own_condition: false }
     }
 
@@ -114,7 +114,7 @@ impl<'a> Change<'a> {
         if !self.may_be_done {
             return Ok(None);
         }
-        // No bucket has this name. A copy without a source succeeds only as the repetition of its token.
+        // No bucket has this name. A copy without a source succeeds only as the retry of its token.
         let batch = || self.attempt.bind(rest(Batch::new().copy(record_of("-"), self.path)));
         match repeat(self.shard, |_| self.shard.commit(batch())).await {
             Err(ChangeError::NotFound { .. }) => Ok(None),

@@ -1,4 +1,4 @@
-//! CompleteMultipartUpload. The object has the upload's id, so any node answers a repetition.
+//! CompleteMultipartUpload. The object has the upload's id, so any node answers a retry.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<A
     // Any step fails in its own way if the upload ends meanwhile, perhaps by another attempt of this completion.
     match uploads::named(call, shard).await {
         Err(ended) if ended.code == Code::NoSuchUpload => {
-            let repeated = Box::pin(repeat(call, shard, body_of(request))).await;
-            repeated.map_err(|later| if error.code == Code::InternalError { error } else { later })
+            let retried = Box::pin(answer_retry(call, shard, body_of(request))).await;
+            retried.map_err(|later| if error.code == Code::InternalError { error } else { later })
         }
         Err(unsure) if error.code != Code::InternalError => Err(unsure),
         Ok(_) | Err(_) => Err(error),
@@ -98,7 +98,7 @@ async fn join_and_commit(
 }
 
 /// Answers for an upload that has ended. That succeeds if these very parts have made an object.
-pub(super) async fn repeat(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
+pub(super) async fn answer_retry(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
     let head = &call.head;
     let path = path_of(&call.head.bucket, &call.head.key).map_err(|_| unknown())?;
     buckets::check(shard, &head.bucket).await?;

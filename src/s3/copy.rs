@@ -52,7 +52,7 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
     let mut change = Change::new(call, shard, &path, &conditions, || {
         put::describe(&source.path, &described(Metadata::default()))
     });
-    // A copy goes on while its repetition waits for it, so that a client with a short time-out still gets its object.
+    // A copy goes on while its retry waits for it, so that a client with a short time-out still gets its object.
     let audience = call.service.audiences.join(digest_of(&[&call.name, &path, &source.path]), &call.sender);
     let waiting = Arc::clone(&audience);
     change.attempt.has_left = Arc::new(move || waiting.has_left());

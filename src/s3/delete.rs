@@ -1,5 +1,5 @@
 //! DeleteObject and DeleteObjects. A key that does not exist counts as deleted, unless the deletion has `If-Match`.
-//! So one racer wins, and its token tells its repetition from the losers.
+//! So one racer wins, and its token tells its retry from the losers.
 
 use std::collections::BTreeSet;
 

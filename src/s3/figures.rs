@@ -152,10 +152,10 @@ pub(crate) fn cluster_keys(engine: &Engine) -> Option<AccessKeys> {
 
 /// Lets the endpoint use confirmed keys of the cluster from now on, if the node has one. Blocks until no removed key
 /// has a commit under way, and returns false if the time runs out first.
-pub(crate) fn take_cluster_keys(engine: &Engine, keys: AccessKeys, within: Duration) -> bool {
+pub(crate) fn take_cluster_keys(engine: &Engine, keys: AccessKeys, timeout: Duration) -> bool {
     let Some(service) = service_of(engine) else { return true };
     service.keyring.in_force.take(keys);
-    service.keyring.in_force.settle(within)
+    service.keyring.in_force.settle(timeout)
 }
 
 /// Returns the work of the endpoint. A node without one has none.

@@ -75,9 +75,9 @@ impl KeysInForce {
     }
 
     /// Blocks until no removed key has a commit under way. Returns false if the time runs out first.
-    pub(super) fn settle(&self, within: Duration) -> bool {
+    pub(super) fn settle(&self, timeout: Duration) -> bool {
         let is_open = |state: &mut State| state.commits.values().any(|key| !state.has(key));
-        !self.settled.wait_while_for(&mut self.lock(), is_open, within).timed_out()
+        !self.settled.wait_while_for(&mut self.lock(), is_open, timeout).timed_out()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

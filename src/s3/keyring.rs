@@ -15,9 +15,9 @@ use crate::handles::keys::ClusterKeys;
 use crate::state::cluster::{AccessKey, AccessKeys};
 
 /// Time-out of a question to the cluster's leader. An election is shorter.
-const WITHIN: Nanos = Nanos::from_secs(4);
-/// Pause after a failed question.
-const PAUSE: Duration = Duration::from_millis(500);
+const LEADER_TIMEOUT: Nanos = Nanos::from_secs(4);
+/// Delay after a failed question.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Keys of the cluster, as this endpoint uses them.
 pub(super) struct Keyring {
@@ -58,7 +58,7 @@ impl Keyring {
         self.known().is_some_and(|keys| keys.by_id.contains_key(id))
     }
 
-    /// Takes up each change, until the task is aborted.
+    /// Applies each change, until the task is aborted.
     pub(super) async fn follow(self: Arc<Self>) {
         loop {
             let is_taken = match self.known() {
@@ -70,7 +70,7 @@ impl Keyring {
                 None => self.refresh().await.is_ok(),
             };
             if !is_taken {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -80,7 +80,7 @@ impl Keyring {
         Some(Key { id, secret, read_only, buckets })
     }
 
-    /// Takes up every change that was committed before the call.
+    /// Applies every change that was committed before the call.
     async fn refresh(&self) -> Result<()> {
         let arrived = Instant::now();
         let mut asked = self.asked.lock().await;
@@ -88,13 +88,14 @@ impl Keyring {
             return outcome.clone();
         }
         let began = Instant::now();
-        let outcome =
-            ClusterKeys(&self.engine).current(WITHIN).await.map(|keys| self.in_force.take(keys)).map_err(
-                |why| {
-                    Code::ServiceUnavailable
-                        .because(format_args!("this node cannot tell whether the access key exists: {why}"))
-                },
-            );
+        let outcome = ClusterKeys(&self.engine)
+            .current(LEADER_TIMEOUT)
+            .await
+            .map(|keys| self.in_force.take(keys))
+            .map_err(|why| {
+                Code::ServiceUnavailable
+                    .because(format_args!("this node cannot tell whether the access key exists: {why}"))
+            });
         *asked = Some((began, outcome.clone()));
         outcome
     }

@@ -30,10 +30,10 @@ const ADDRESSEE: &str = "x-ringway-addressee";
 const ANSWERER: &str = "x-ringway-answerer";
 /// Path of a probe. At `/-/ready`, a node would take the prober for a load balancer, and delay its stop.
 const PROBE: &str = "/-/node";
-const CONNECT_TIME: Duration = Duration::from_secs(2);
-const PROBE_TIME: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time for which an unused connection is kept.
-const IDLE_TIME: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Body>;
 
@@ -161,8 +161,8 @@ impl Links {
                 first => first,
             }
         };
-        let late = |_| Unreached::Network(format!("no answer comes within {} s", PROBE_TIME.as_secs()));
-        timeout(PROBE_TIME, either).await.map_err(late)?
+        let late = |_| Unreached::Network(format!("no answer comes within {} s", PROBE_TIMEOUT.as_secs()));
+        timeout(PROBE_TIMEOUT, either).await.map_err(late)?
     }
 
     async fn greet_as(
@@ -249,8 +249,8 @@ fn new_client(authority: &Arc<RootCertStore>, name: Name) -> Client {
     let mut http = HttpConnector::new();
     http.enforce_http(false);
     http.set_nodelay(true);
-    http.set_connect_timeout(Some(CONNECT_TIME));
-    http.set_keepalive(Some(IDLE_TIME));
+    http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    http.set_keepalive(Some(IDLE_TIMEOUT));
     let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
     let config = config.expect("the provider has TLS 1.3").with_root_certificates(Arc::clone(authority));
     let mut https =
@@ -261,6 +261,6 @@ fn new_client(authority: &Arc<RootCertStore>, name: Name) -> Client {
             https.with_server_name_resolver(FixedServerNameResolver::new(name.expect("a node has a name")));
     }
     let mut builder = hyper_util::client::legacy::Client::builder(TokioExecutor::new());
-    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIME).set_host(false);
+    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).set_host(false);
     builder.build(https.enable_http1().wrap_connector(http))
 }

@@ -76,7 +76,7 @@ async fn root_element(mut answer: Answer, id: &str) -> io::Result<Bytes> {
     Ok(document.slice_ref(document.strip_prefix(DECLARATION.as_bytes()).unwrap_or(&document)))
 }
 
-/// Returns an error that every client knows inside a 200. The repetition then gets the true status.
+/// Returns an error that every client knows inside a 200. The retry then gets the true status.
 fn inside_success(error: Error) -> Error {
     if matches!(error.code, Code::InternalError | Code::SlowDown) {
         return error;

@@ -24,7 +24,7 @@ use crate::handles::shard::Shard;
 use crate::shard::types::content::Content;
 
 /// Time after which a client that sends nothing is given up.
-pub(super) const SILENCE: Duration = Duration::from_secs(30);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Largest put and part, as in S3.
 pub(super) const BYTES_MAX: u64 = 5 << 30;
 /// Bytes that are read at a time for a checksum.
@@ -303,8 +303,8 @@ pub(super) async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes> {
 
 async fn frame(body: &mut Body) -> Result<Option<Bytes>> {
     let silent =
-        |_| Code::RequestTimeout.because(format_args!("no byte has come for {} s", SILENCE.as_secs()));
-    let Some(frame) = tokio::time::timeout(SILENCE, body.frame()).await.map_err(silent)? else {
+        |_| Code::RequestTimeout.because(format_args!("no byte has come for {} s", READ_TIMEOUT.as_secs()));
+    let Some(frame) = tokio::time::timeout(READ_TIMEOUT, body.frame()).await.map_err(silent)? else {
         return Ok(None);
     };
     let data = frame.map_err(|why| Code::IncompleteBody.because(why))?.into_data();

@@ -15,11 +15,11 @@ const DESCRIPTORS_EACH: usize = 5;
 /// Served connections for each further one that is told so.
 const SERVED_PER_TURNED_AWAY: usize = 8;
 /// Time for the handshake and the first head.
-const FIRST_HEAD_TIME: Duration = Duration::from_secs(30);
+const FIRST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a connection keeps its place in any case. Its request may be on the way.
 const GRACE: Duration = Duration::from_secs(2);
 /// Time for which a new connection waits for the place of one that is closing.
-const YIELD_TIME: Duration = Duration::from_millis(500);
+const YIELD_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct Places {
     /// Number of connections that may be served.
@@ -68,8 +68,10 @@ impl Places {
     pub(super) async fn take(&self) -> Option<Arc<Place>> {
         let mut permit = Arc::clone(&self.served).try_acquire_owned().ok();
         if permit.is_none() && self.ask_one_to_yield() {
-            permit =
-                timeout(YIELD_TIME, Arc::clone(&self.served).acquire_owned()).await.ok().and_then(Result::ok);
+            permit = timeout(YIELD_TIMEOUT, Arc::clone(&self.served).acquire_owned())
+                .await
+                .ok()
+                .and_then(Result::ok);
         }
         let place = Arc::new(Place {
             is_served: permit.is_some(),
@@ -117,7 +119,7 @@ impl Place {
 
     /// Ends when another connection needs the place, or when the first head is overdue.
     pub(super) async fn until_lost(&self) {
-        let left = FIRST_HEAD_TIME.saturating_sub(self.accepted.elapsed());
+        let left = FIRST_HEAD_TIMEOUT.saturating_sub(self.accepted.elapsed());
         if timeout(left, self.wanted.notified()).await.is_err() && *self.phase.lock() != Phase::New {
             self.wanted.notified().await;
         }

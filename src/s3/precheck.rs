@@ -68,7 +68,7 @@ pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> Infa
     }
 }
 
-/// Returns whether a request may be of the crate `object_store`, which ends each attempt after 30 s, and repeats only
+/// Returns whether a request may be of the crate `object_store`, which ends each attempt after 30 s, and retries only
 /// one that has got no head. Programs replace its `User-Agent`, so the other headers tell.
 pub(super) fn needs_silence(head: &Head) -> bool {
     head.header("accept") == Some("*/*")

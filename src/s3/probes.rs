@@ -17,7 +17,7 @@ use crate::shard::types::duties::{ClusterMember, ClusterReport};
 use crate::shard::types::placement::PlacementReport;
 use crate::state::cluster::Capability;
 
-/// Pause between two rounds, and the shorter one while something is in doubt or wrong.
+/// Interval between two rounds, and the shorter one while something is in doubt or wrong.
 const INTERVAL: Duration = Duration::from_secs(10);
 const SHORT_INTERVAL: Duration = Duration::from_secs(3);
 /// Failed probes in a row that make a problem. A time instead would also pass while this node is frozen.

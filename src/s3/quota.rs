@@ -14,7 +14,7 @@ pub(super) struct Quota<'a> {
 }
 
 impl<'a> Quota<'a> {
-    /// Looks at the bucket as this node knows it. The leader is asked before a refusal, and while the node catches up.
+    /// Reads the bucket as this node knows it. The leader is asked before a refusal, and while the node catches up.
     pub(super) async fn of(shard: &'a Shard, bucket: &'a str, path: &'a str) -> Result<Self> {
         let known = match bucket_use(&shard.stale(), bucket, path).await {
             Ok(Some(known)) => known,

@@ -42,11 +42,11 @@ const ERROR: &str = "x-ringway-error";
 const LABELS: &str = "x-ringway-labels";
 /// Header with the name of the client's request.
 pub(super) const REQUEST: &str = "x-ringway-request";
-/// Interval between two questions whether a node lives, and the time for its answer.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const SILENCE: Nanos = Nanos::from_secs(2);
+/// Interval between two heartbeats to a node that works on a request, and the time-out of each.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time for which a shard's requests go to one node, unless that fails.
-const ROUTE_TIME: Duration = Duration::from_secs(10);
+const ROUTE_TTL: Duration = Duration::from_secs(10);
 const JSON_BYTES_MAX: usize = 64 << 20;
 
 /// Task of the node that gets a request from another one.
@@ -158,7 +158,7 @@ impl Peers {
     pub(super) async fn node_for(&self, shard: ShardId, work: Capability) -> Result<Option<NodeId>> {
         let route = (shard, work == Capability::Ingest);
         if let Some((node, _)) =
-            self.lock().routes.get(&route).filter(|(_, found)| found.elapsed() < ROUTE_TIME)
+            self.lock().routes.get(&route).filter(|(_, found)| found.elapsed() < ROUTE_TTL)
         {
             return Ok(Some(*node));
         }
@@ -240,8 +240,8 @@ impl Peers {
     /// Ends when a node has stopped to answer.
     async fn until_silent(&self, node: NodeId) {
         loop {
-            sleep(CHECK_INTERVAL).await;
-            if self.engine.admin().check_member(node, SILENCE).await == Ok(false) {
+            sleep(HEARTBEAT_INTERVAL).await;
+            if self.engine.admin().check_member(node, HEARTBEAT_TIMEOUT).await == Ok(false) {
                 return;
             }
         }
@@ -352,7 +352,7 @@ fn while_heard(body: Incoming) -> Body {
         return body;
     }
     let frames = stream::try_unfold(body, async |mut body| {
-        let frame = timeout(payload::SILENCE, body.frame()).await?.transpose()?;
+        let frame = timeout(payload::READ_TIMEOUT, body.frame()).await?.transpose()?;
         Ok(frame.map(|frame| (frame, body)))
     });
     StreamBody::new(frames).boxed_unsync()

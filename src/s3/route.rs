@@ -31,8 +31,8 @@ use crate::state::cluster::Capability;
 /// Largest content that is kept. Its chunks may take as many bytes again.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 /// Time after which no further attempt begins. A lease has moved by then.
-const PATIENCE: Duration = Duration::from_secs(8);
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(8);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) async fn answer(call: &Call, body: Body, early: EarlyHead) -> Result<Answer> {
     let _place = call.place_for_document(&body)?;
@@ -81,11 +81,11 @@ async fn attempts(call: &Call, kept: Option<&Bytes>, mut streamed: Option<Body>)
         if is_unknown || may_pass {
             call.service.peers.forget();
         }
-        if !may_pass || began.elapsed() >= PATIENCE || (kept.is_none() && streamed.is_none()) {
+        if !may_pass || began.elapsed() >= RETRY_TIMEOUT || (kept.is_none() && streamed.is_none()) {
             return Err(doubt.unwrap_or(error));
         }
         doubt = doubt.or(Some(error).filter(|_| is_unknown && call.operation.writes()));
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -116,12 +116,12 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
 }
 
 /// Returns the nodes that are asked first for a completion whose client ends each attempt after a fixed time. There the
-/// repetitions wait for the running join. Behind a balancer, each would begin another one.
+/// retries wait for the running join. Behind a balancer, each would begin another one.
 fn meeting_places(call: &Call) -> impl Stream<Item = NodeId> {
     let is_hasty =
         call.operation == Operation::CompleteMultipartUpload && precheck::needs_silence(&call.head);
     let first = first_node(&call.head).filter(|_| is_hasty);
-    // The second place takes a question to all nodes, so it is looked up only after the first one has failed.
+    // The second place takes a question to all nodes, so it is resolved only after the first one has failed.
     let second = stream::iter(first).filter_map(move |first| {
         Box::pin(async move {
             let shard = call.shard().await.ok()?.id();
@@ -156,7 +156,7 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
             Ok(Box::pin(Source::of(call).await?.open_here()).await?.into_answer())
         }
         (Relayed::Take(_) | Relayed::Ended, Operation::CompleteMultipartUpload) => {
-            Box::pin(complete::repeat(call, &call.shard().await?, body)).await
+            Box::pin(complete::answer_retry(call, &call.shard().await?, body)).await
         }
         (Relayed::Check(subject), _) if precheck::subjects(operation).contains(&subject) => {
             Box::pin(precheck::check_here(call, subject, body)).await

@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Handle};
 use crate::base::job::Job;
 
 /// Time for the requests in progress when the node stops.
-pub(super) const STOP_TIME: Duration = Duration::from_secs(5);
+pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts a runtime, and the job that owns it. Its shutdown blocks, which panics inside the runtime of an embedder.
 pub(crate) fn start_runtime(name: &'static str, threads: usize) -> io::Result<(Job, Handle)> {
@@ -23,7 +23,7 @@ pub(crate) fn start_runtime(name: &'static str, threads: usize) -> io::Result<(J
         };
         drop(sender.send(Ok(runtime.handle().clone())));
         while signal.sleep(Duration::MAX) {}
-        runtime.shutdown_timeout(STOP_TIME);
+        runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     })?;
     Ok((job, started.recv().map_err(io::Error::other)??))
 }

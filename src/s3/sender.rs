@@ -1,6 +1,6 @@
 //! Tells whether the sender of a request still waits for its answer.
 //!
-//! A client that has given up repeats its write elsewhere, and goes on to later ones. Its first attempt must then not
+//! A client that has given up retries its write elsewhere, and goes on to later ones. Its first attempt must then not
 //! commit. The kernel is asked, because a node that wakes from a pause reads a request before the end of its stream.
 
 use std::collections::BTreeMap;

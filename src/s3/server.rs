@@ -27,7 +27,7 @@ use super::long_answer::by_task;
 use super::places::{CONNECTIONS_MAX, Place, Places};
 use super::readiness::Readiness;
 use super::rules::Rules;
-use super::runtime::{STOP_TIME, start_runtime};
+use super::runtime::{SHUTDOWN_TIMEOUT, start_runtime};
 use super::sender::{Connection, Sender};
 use super::{figures, probes, tls};
 use crate::base::job::Job;
@@ -41,9 +41,9 @@ const HEAD_BYTES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
 /// Time for the next head on a kept connection. A pool has to close first, or it loses the request that it just sends.
 /// Most pools keep a connection for one or two minutes, and Google's load balancer for ten.
-const IDLE_TIME: Duration = Duration::from_secs(620);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 /// Time for which a client may take no byte of an answer.
-const PAUSE_MILLIS: u32 = 300_000;
+const SEND_TIMEOUT_MILLIS: u32 = 300_000;
 /// Time for which the rest of a refused body is read, so that the client gets the answer and not a reset.
 const LINGER: Duration = Duration::from_secs(2);
 /// Interval at which freed memory goes back to the system.
@@ -111,7 +111,7 @@ impl Server {
         Ok(Self { _runtime: job, accepting, probing, shared, address })
     }
 
-    /// Takes up changed keys, certificates and settings. The address stays.
+    /// Reloads keys, certificates and settings. The address stays.
     pub fn set_rules(&self, mut rules: Rules) {
         let before = &self.shared.service.rules().settings;
         // The URL of another address leads nowhere until the restart.
@@ -144,7 +144,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.close();
         let began = Instant::now();
-        while self.shared.places.taken() > 0 && began.elapsed() < STOP_TIME {
+        while self.shared.places.taken() > 0 && began.elapsed() < SHUTDOWN_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
         }
         if let connections @ 1.. = self.shared.places.taken() {
@@ -198,7 +198,7 @@ struct Client {
 impl Client {
     async fn connect(self, stream: Connection) -> io::Result<()> {
         stream.socket().set_nodelay(true)?;
-        rustix::net::sockopt::set_tcp_user_timeout(&*stream.socket(), PAUSE_MILLIS)?;
+        rustix::net::sockopt::set_tcp_user_timeout(&*stream.socket(), SEND_TIMEOUT_MILLIS)?;
         let acceptor = self.shared.tls.borrow().clone();
         let Some(acceptor) = acceptor else { return self.serve(stream).await };
         let stream = match select(acceptor.accept(stream), pin!(self.place.until_lost())).await {
@@ -212,7 +212,7 @@ impl Client {
 
     async fn serve(self, mut stream: impl AsyncRead + AsyncWrite + Unpin + Send) -> io::Result<()> {
         let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME).keep_alive(self.place.is_served);
+        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).keep_alive(self.place.is_served);
         builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
         // A request outlasts its client, so that an upload is not left between two steps. It begins no commit then.
         let answer = service_fn(|request| {

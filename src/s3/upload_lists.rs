@@ -92,7 +92,7 @@ pub(super) async fn of_uploads(call: &Call, shard: &Shard) -> Result<Answer> {
         None => (successor(after), String::new()),
     };
     let mut page = UploadsPage { selection: &selection, from, items: BTreeMap::new() };
-    // The look at the bucket makes the manifest current.
+    // The read of the bucket makes the manifest current.
     let bucket = buckets::id(shard, &head.bucket).await?;
     page.read(&shard.stale(), bucket).await?;
     let mut items = Vec::from_iter(page.items.iter().map(|((text, _), row)| (text, row.as_ref())));

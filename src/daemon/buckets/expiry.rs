@@ -28,7 +28,7 @@ use crate::shard::types::reply::NoAnswer;
 use crate::state::cluster::Capability;
 use crate::uring::block_on;
 
-/// Interval between two looks at the rules.
+/// Interval between two polls of the rules.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Seconds after which a bucket is walked again. Keys become due only at midnight, but a node may get them late.
 const WALK_SECONDS: u64 = 3600;
@@ -36,16 +36,16 @@ const WALK_SECONDS: u64 = 3600;
 /// Version of a bucket's rules, and the hour in which they were carried out.
 type Walked = (ShardId, SegmentId, u64);
 
-/// Results of one look at the rules.
+/// Results of one poll of the rules.
 #[derive(Default)]
-struct Look {
+struct Round {
     walked: BTreeSet<Walked>,
     /// Whether this node's clock is in a later hour than those of a majority.
     is_ahead: bool,
     problems: Vec<Problem>,
 }
 
-/// Early end of a walk. The next look begins it again.
+/// Early end of a walk. The next round begins it again.
 enum Halt {
     /// Another node or a client was first, or the shard is not this node's to write.
     Overtaken,
@@ -72,7 +72,7 @@ struct Walk<'a> {
 pub fn expire(engine: Engine) -> io::Result<Job> {
     let work = move |signal: &JobSignal| {
         let reporter = engine.problem_reporter();
-        let mut last = Look::default();
+        let mut last = Round::default();
         while signal.sleep(INTERVAL) {
             let shards = match known_bucket_shards(&engine).wait() {
                 Ok(shards) => shards,
@@ -83,12 +83,12 @@ pub fn expire(engine: Engine) -> io::Result<Job> {
             // A clock that is ahead goes by the majority's hour. Its walks then repeat when the others catch up.
             let agreed = if last.is_ahead { majority_time(&engine).ok() } else { None };
             let now = agreed.map_or(own_time, |agreed| agreed.min(own_time));
-            let mut look = Look { is_ahead: hour(now) < hour(own_time), ..Look::default() };
+            let mut round = Round { is_ahead: hour(now) < hour(own_time), ..Round::default() };
             for shard in shards.into_iter().filter(|_| engine.check_duty(Capability::Ingest).is_ok()) {
-                look.at_shard(&engine, signal, shard, now, &last.walked);
+                round.at_shard(&engine, signal, shard, now, &last.walked);
             }
-            reporter.set(mem::take(&mut look.problems));
-            last = look;
+            reporter.set(mem::take(&mut round.problems));
+            last = round;
         }
     };
     Job::spawn("ringway-expiry", work)
@@ -106,7 +106,7 @@ fn majority_time(engine: &Engine) -> Result<u64, String> {
     agreed.ok_or_else(|| "no majority of the nodes tells its time".to_owned())
 }
 
-impl Look {
+impl Round {
     /// Walks the buckets of a shard that have not had this hour's walk `before`.
     fn at_shard(
         &mut self,

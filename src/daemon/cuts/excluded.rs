@@ -9,9 +9,9 @@ use crate::flows::cuts::Rules;
 use crate::flows::directory::walk::walk_readable;
 use crate::store::segment::is_cut_file;
 
-/// Pause between two counts, and the further pause for each file, which is some hundred times the cost of its check.
-const PAUSE_MIN: Duration = Duration::from_secs(3);
-const PAUSE_PER_FILE: Duration = Duration::from_millis(8);
+/// Interval between two counts, and its addition for each file, which is some hundred times the cost of its check.
+const INTERVAL_MIN: Duration = Duration::from_secs(3);
+const INTERVAL_PER_FILE: Duration = Duration::from_millis(8);
 
 /// Excluded files at the last count.
 #[derive(Clone, Default)]
@@ -44,13 +44,13 @@ impl Counter {
         }
         // The keeper reports what cannot be read.
         let mut files = walk_readable(directory).map(|(walk, _)| walk.files).unwrap_or_default();
-        let pause = PAUSE_MIN + PAUSE_PER_FILE.mul_f64(files.len() as f64);
+        let interval = INTERVAL_MIN + INTERVAL_PER_FILE.mul_f64(files.len() as f64);
         files.retain(|file| !is_cut_file(&file.path) && !self.rules.filter().selects(&file.path));
         let excluded = Excluded {
             files: files.len() as u64,
             bytes: files.iter().fold(0, |sum, file| file.facts.bytes.saturating_add(sum)),
             largest: files.into_iter().max_by_key(|file| file.facts.bytes).map(|file| file.path),
         };
-        *self.last.lock() = Some((Instant::now() + pause, excluded));
+        *self.last.lock() = Some((Instant::now() + interval, excluded));
     }
 }

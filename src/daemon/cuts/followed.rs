@@ -1,4 +1,4 @@
-//! Looks at a directory for which only other nodes have a section, until the shard has a cut. The first cut would move
+//! Scans a directory for which only other nodes have a section, until the shard has a cut. The first cut would move
 //! this node's own files to the quarantine, so the leader grants no first lease while there are any.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,16 +13,16 @@ use crate::handles::shard::Shard;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::store::segment::is_cut_file;
 
-/// Shortest pause between two looks, and the further pause in multiples of a look's time.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_FACTOR: u32 = 20;
+/// Shortest interval between two scans, and its addition in multiples of a scan's time.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_FACTOR: u32 = 20;
 
-/// Time of the next look at each directory, and the file that the log has named.
+/// Time of the next scan of each directory, and the file that the log has named.
 #[derive(Default)]
-pub(super) struct Looks(BTreeMap<ShardId, (Instant, Option<String>)>);
+pub(super) struct Scans(BTreeMap<ShardId, (Instant, Option<String>)>);
 
-impl Looks {
-    pub(super) fn look_if_due(&mut self, node: NodeId, shard: &Shard, has_cut: bool) {
+impl Scans {
+    pub(super) fn scan_if_due(&mut self, node: NodeId, shard: &Shard, has_cut: bool) {
         let began = Instant::now();
         let (next, named) = self.0.entry(shard.id()).or_insert((began, None));
         let has_files = || {
@@ -38,7 +38,7 @@ impl Looks {
             named.is_some()
         };
         if *next <= began && tell_followed(shard, has_files) {
-            *next = Instant::now() + PAUSE_MIN + began.elapsed() * PAUSE_FACTOR;
+            *next = Instant::now() + INTERVAL_MIN + began.elapsed() * INTERVAL_FACTOR;
         }
     }
 }

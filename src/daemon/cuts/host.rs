@@ -23,8 +23,8 @@ use crate::handles::engine::Engine;
 
 /// Interval of the walks that find the changes without a notification, such as writes through a mapping.
 const WALK_INTERVAL: Duration = Duration::from_secs(1800);
-/// Pause between two polls of a keeper whose directory sends no notifications. Each look then reads all of it.
-const BLIND_PAUSE: Duration = Duration::from_secs(1);
+/// Interval between two polls of a keeper whose directory sends no notifications. Each poll then reads all of it.
+const BLIND_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Eventfd that ends the poll(2) in which a keeper waits for its directory.
 pub(super) struct Wakeup(OwnedFd);
@@ -96,7 +96,7 @@ pub(super) fn run(
         let mut left = time.map(|time| time.saturating_duration_since(Instant::now()));
         let mut awaited = vec![PollFd::new(&wakeup.0, PollFlags::IN)];
         if on_change == Some(true) {
-            left = left.max(waits.notifications.gap().map(|_| BLIND_PAUSE));
+            left = left.max(waits.notifications.gap().map(|_| BLIND_POLL_INTERVAL));
             awaited.extend(waits.notifications.queue().map(|queue| PollFd::new(queue, PollFlags::IN)));
         }
         let _interrupted = poll(&mut awaited, left.and_then(|left| Timespec::try_from(left).ok()).as_ref());

@@ -20,8 +20,8 @@ use crate::handles::engine::Engine;
 use crate::shard::types::reply::{NoAnswer, Reply};
 use crate::shard::types::status::NodeStatus;
 
-/// Longest wait for a writer's look. A writer does not look while its cut waits for a majority.
-const LOOK_TIME: Duration = Duration::from_secs(5);
+/// Longest wait for a writer's scan. A writer does not scan while its cut waits for a majority.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Cuts of a shard, as this node knows them.
 #[derive(Serialize, Deserialize, Debug)]
@@ -232,7 +232,7 @@ fn shown(status: &CutStatus, cut: Option<u64>, is_read: bool) -> (String, Shown)
     (DeletionsReport::id_of(&(gives_no_cut, &held, of_kept)), Shown { gives_no_cut, held, kept: Some(kept) })
 }
 
-/// Returns the status with the kept cuts, and with the losses of a look that has begun after the call.
+/// Returns the status with the kept cuts, and with the losses of a scan that has begun after the call.
 fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refusal> {
     let status = control.status();
     let time = Duration::from_millis(args.timeout_millis);
@@ -248,8 +248,8 @@ fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refus
         // The cut of a list would delete the files that are to return.
         return Ok(status);
     }
-    Ok(list(LOOK_TIME.min(time / 2)).unwrap_or_else(|why| {
-        tracing::warn!(shard = args.shard, %why, "the list of deletions is that of the writer's last look");
+    Ok(list(SCAN_TIMEOUT.min(time / 2)).unwrap_or_else(|why| {
+        tracing::warn!(shard = args.shard, %why, "the list of deletions is that of the writer's last scan");
         status
     }))
 }

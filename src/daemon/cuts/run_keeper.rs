@@ -28,8 +28,8 @@ const FILE: &str = "engines.json";
 const INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for a member's answer, and that while this node stops.
-const ANSWER_TIME: Nanos = Nanos::from_secs(2);
-const LAST_ANSWER_TIME: Nanos = Nanos::from_millis(300);
+const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+const LAST_ANSWER_TIMEOUT: Nanos = Nanos::from_millis(300);
 
 /// Runs that one node knows.
 pub(super) struct KnownRuns {
@@ -137,16 +137,16 @@ fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>,
             }
         }
         if is_stopped {
-            return drop((records != sent).then(|| tell(engine, exchange, &records, LAST_ANSWER_TIME)));
+            return drop((records != sent).then(|| tell(engine, exchange, &records, LAST_ANSWER_TIMEOUT)));
         }
         if !records.is_empty() {
-            answers = tell(engine, exchange, &records, ANSWER_TIME).unwrap_or(answers);
+            answers = tell(engine, exchange, &records, ANSWER_TIMEOUT).unwrap_or(answers);
         }
         let heard = answers.iter().map(|(node, answer)| (*node, *answer != Answer::None)).collect();
         let problems = known.runs.lock().problems(&heard, known.now());
         reporter.set(without_unknown(engine, problems, &answers));
         let directories = all(engine);
-        for (shard, is_failing) in known.runs.lock().resting(known.now()) {
+        for (shard, is_failing) in known.runs.lock().cooling_down(known.now()) {
             directories.get(&shard).inspect(|directory| directory.control.set_failing(is_failing));
         }
         let is_expected = records.iter().any(|run| run.state != RunState::Finished);
@@ -161,9 +161,9 @@ fn tell(
     engine: &Engine,
     exchange: &Exchange,
     records: &[Run],
-    within: Nanos,
+    timeout: Nanos,
 ) -> Option<BTreeMap<u64, Answer>> {
-    let send = |node| (node, (exchange.send)(engine, NodeId(node), records, within));
+    let send = |node| (node, (exchange.send)(engine, NodeId(node), records, timeout));
     let replies = Vec::from_iter(engine.admin().heard().wait().ok()?.iter().map(|member| send(member.node)));
     let take = |theirs: Option<Vec<Run>>| match theirs {
         None => Answer::None,

@@ -16,8 +16,8 @@ const FAILURES_MIN: u32 = 3;
 /// Shortest and longest run that ends such a row. Between them, twice the longest failed run does.
 const PROOF_MIN: Duration = Duration::from_secs(5);
 const PROOF_MAX: Duration = Duration::from_secs(60);
-/// Time after its last failure for which a node does not ask for the lease. Its engine then gets another try.
-const REST: Duration = Duration::from_secs(60);
+/// Time after its last failure for which a node does not ask for the lease. Its engine is then retried.
+const COOLDOWN: Duration = Duration::from_secs(60);
 /// Time without a failure after which the next one begins a new row.
 const ROW_GAP: Duration = Duration::from_secs(300);
 /// Longest reason in a record, in characters.
@@ -103,12 +103,12 @@ pub(super) struct Runs {
 
 impl Local {
     fn is_failing(&self, now: Now) -> bool {
-        self.rests(now) || (self.failures.count >= FAILURES_MIN && self.running.is_some())
+        self.is_cooling_down(now) || (self.failures.count >= FAILURES_MIN && self.running.is_some())
     }
 
-    /// Returns whether the node asks for no lease. The try after a rest keeps the lease for as long as it runs.
-    fn rests(&self, now: Now) -> bool {
-        self.failures.count >= FAILURES_MIN && now.steady < self.failures.last_at + REST
+    /// Returns whether the node asks for no lease. The retry after a cooldown keeps the lease for as long as it runs.
+    fn is_cooling_down(&self, now: Now) -> bool {
+        self.failures.count >= FAILURES_MIN && now.steady < self.failures.last_at + COOLDOWN
     }
 }
 
@@ -217,8 +217,8 @@ impl Runs {
     }
 
     /// Returns the shards with sections, each with whether this node leaves the lease to a standby.
-    pub(super) fn resting(&self, now: Now) -> Vec<(u32, bool)> {
-        self.local.iter().map(|(shard, local)| (*shard, local.rests(now))).collect()
+    pub(super) fn cooling_down(&self, now: Now) -> Vec<(u32, bool)> {
+        self.local.iter().map(|(shard, local)| (*shard, local.is_cooling_down(now))).collect()
     }
 
     pub(super) fn figures(&self) -> Vec<EngineFigures> {

@@ -35,10 +35,10 @@ fn a_row_of_failures_ends_by_a_longer_run_and_a_node_without_the_lease_gets_anot
         (kinds(&mut runs, 121), kinds(&mut runs, 122)),
         (vec![EngineMissing, EngineFailing], vec![EngineMissing])
     );
-    assert_eq!(runs.resting(at(121)), [(0, true)]);
+    assert_eq!(runs.cooling_down(at(121)), [(0, true)]);
     runs.begin(0, 3, at(130));
     assert_eq!(
-        runs.resting(at(150)),
+        runs.cooling_down(at(150)),
         [(0, false)],
         "two repaired engines would take the lease from each other"
     );

@@ -1,4 +1,4 @@
-//! Planned stop of a node: the engines end, a majority gets the last cuts, and standbys get the leases.
+//! Graceful shutdown of a node: the engines end, a majority gets the last cuts, and standbys get the leases.
 
 use std::task::Poll;
 use std::thread::{self, ScopedJoinHandle};
@@ -13,16 +13,16 @@ use crate::handles::engine::Engine;
 use crate::uring::block_on;
 
 /// Time for a runner to notice the end of its permit, and for a killed engine to go.
-const NOTICE_TIME: Duration = Duration::from_secs(2);
-/// Time without progress after which a node stops without its last cut, and the interval of the looks for progress.
-const STANDSTILL: Duration = Duration::from_secs(5);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time without progress after which a node stops without its last cut, and the interval of the checks of progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest work on the disk before the first byte is sent, or between two. The disk may hang.
-const DISK_TIME: Duration = Duration::from_secs(600);
+const DISK_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time for a standby to get the lease. It gets the lease of a silent node in any case.
-const HAND_OVER_TIME: Nanos = Nanos::from_secs(5);
-/// Interval at which a stopping node looks at the engines and the cuts.
-const LOOK: Duration = Duration::from_millis(20);
+const HAND_OVER_TIMEOUT: Nanos = Nanos::from_secs(5);
+/// Interval at which a stopping node polls the engines and the cuts.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Stops the engines, and waits for a last cut of each directory that this node writes, for as long as bytes move.
 /// `goes_on` is told the time for which the wait may still last.
@@ -40,16 +40,16 @@ pub fn finish(engine: &Engine, goes_on: fn(Duration)) -> Result<(), String> {
         let has_commits = status.uncut_since.is_some() && status.last.is_none_or(|cut| cut.node == own);
         directory.has_section && (status.is_writer || has_commits || has_engine(directory))
     });
-    let engine_time = runners.stop_time() + NOTICE_TIME;
+    let engine_timeout = runners.stop_time() + NOTICE_TIMEOUT;
     // No shard waits for another one's engine, because its lease would go to a standby meanwhile.
     let failures = thread::scope(|scope| {
-        let start = |directory| scope.spawn(move || finish_one(engine, directory, engine_time));
+        let start = |directory| scope.spawn(move || finish_one(engine, directory, engine_timeout));
         let threads = Vec::from_iter(written.values().map(start));
         while !threads.iter().all(ScopedJoinHandle::is_finished) {
-            goes_on(STANDSTILL);
+            goes_on(STALL_TIMEOUT);
             let began = Instant::now();
             while began.elapsed() < PROGRESS_INTERVAL && !threads.iter().all(ScopedJoinHandle::is_finished) {
-                thread::sleep(LOOK);
+                thread::sleep(POLL_INTERVAL);
             }
         }
         let ended = threads.into_iter().map(|thread| thread.join().expect("the wait does not panic"));
@@ -67,25 +67,25 @@ pub fn finish(engine: &Engine, goes_on: fn(Duration)) -> Result<(), String> {
     }
 }
 
-fn finish_one(engine: &Engine, directory: &Directory, engine_time: Duration) -> Result<(), String> {
+fn finish_one(engine: &Engine, directory: &Directory, engine_timeout: Duration) -> Result<(), String> {
     // A runner that was told to stop too keeps the lock until it has the cut.
-    if !has_ended(directory, engine_time) {
+    if !has_ended(directory, engine_timeout) {
         wait_for_cut(&directory.control)?;
-        if !has_ended(directory, NOTICE_TIME) {
+        if !has_ended(directory, NOTICE_TIMEOUT) {
             return Err("the engine has not ended".to_owned());
         }
     }
     wait_for_cut(&directory.control)?;
-    if let Err(error) = directory.control.give_way(engine, HAND_OVER_TIME).wait() {
+    if let Err(error) = directory.control.give_way(engine, HAND_OVER_TIMEOUT).wait() {
         tracing::info!("the next writer gets the lease when this node is silent: {error}");
     }
     Ok(())
 }
 
-fn has_ended(directory: &Directory, within: Duration) -> bool {
+fn has_ended(directory: &Directory, timeout: Duration) -> bool {
     let began = Instant::now();
-    while has_engine(directory) && began.elapsed() < within {
-        thread::sleep(LOOK);
+    while has_engine(directory) && began.elapsed() < timeout {
+        thread::sleep(POLL_INTERVAL);
     }
     !has_engine(directory)
 }
@@ -94,25 +94,25 @@ fn has_ended(directory: &Directory, within: Duration) -> bool {
 fn wait_for_cut(control: &CutControl) -> Result<(), String> {
     let mut reply = control.ask(CutRequest::Wait);
     let mut seen = block_on(control.progress());
-    let [mut looked_at, mut worked_at, mut sent_at] = [Instant::now(); 3];
+    let [mut polled_at, mut worked_at, mut sent_at] = [Instant::now(); 3];
     loop {
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
         if let Poll::Ready(answer) = poll_now(&mut reply) {
             return answer.map(drop).map_err(|refusal| refusal.to_string());
-        } else if looked_at.elapsed() < PROGRESS_INTERVAL {
+        } else if polled_at.elapsed() < PROGRESS_INTERVAL {
             continue;
         }
         let before = std::mem::replace(&mut seen, block_on(control.progress()));
-        looked_at = Instant::now();
+        polled_at = Instant::now();
         if seen.has_sent_since(&before) {
-            (worked_at, sent_at) = (looked_at, looked_at);
+            (worked_at, sent_at) = (polled_at, polled_at);
         } else if seen.is_on_disk_since(&before) {
-            worked_at = looked_at;
+            worked_at = polled_at;
         }
-        if worked_at.elapsed() >= STANDSTILL {
-            return Err(format!("the last cut has made no progress for {} s", STANDSTILL.as_secs()));
-        } else if sent_at.elapsed() >= DISK_TIME {
-            return Err(format!("the last cut has waited for the disk for {} s", DISK_TIME.as_secs()));
+        if worked_at.elapsed() >= STALL_TIMEOUT {
+            return Err(format!("the last cut has made no progress for {} s", STALL_TIMEOUT.as_secs()));
+        } else if sent_at.elapsed() >= DISK_TIMEOUT {
+            return Err(format!("the last cut has waited for the disk for {} s", DISK_TIMEOUT.as_secs()));
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::excluded::Counter;
-use super::followed::Looks;
+use super::followed::Scans;
 use super::host::{Wakeup, run};
 use super::runners::Admission;
 use crate::base::ids::ShardId;
@@ -76,7 +76,7 @@ fn search(engine: &Engine, mut keepers: BTreeMap<ShardId, Keeper>, signal: &JobS
     let directories = engine.local::<Directories>();
     let reporter = engine.problem_reporter();
     let mut failures = BTreeMap::new();
-    let mut looks = Looks::default();
+    let mut scans = Scans::default();
     for shards in Vec::from_iter(engine.shards()).chunks(SEARCHED_SHARDS).cycle() {
         for shard in shards {
             let id = shard.id();
@@ -89,7 +89,7 @@ fn search(engine: &Engine, mut keepers: BTreeMap<ShardId, Keeper>, signal: &JobS
             written.iter().for_each(|counter| counter.count_if_due(shard.directory()));
             let has_cut =
                 directories.0.lock().get(&id.0).is_some_and(|one| one.control.status().last.is_some());
-            looks.look_if_due(engine.config().node, shard, has_cut);
+            scans.scan_if_due(engine.config().node, shard, has_cut);
             if keepers.get(&id).is_some_and(|keeper| keeper.job.is_finished()) {
                 failures.insert(id, "its thread has ended".to_owned());
             } else if !keepers.contains_key(&id) && shard.directory().join(CUTS_FOLDER).exists() {

@@ -18,8 +18,8 @@ pub(super) struct Balancers(BTreeMap<Option<IpAddr>, Prober>);
 
 struct Prober {
     asked: Instant,
-    /// Latest pauses between its probes. Several programs may share the address, so the longest one counts.
-    pauses: [Duration; 4],
+    /// Latest intervals between its probes. Several programs may share the address, so the longest one counts.
+    intervals: [Duration; 4],
     /// Time of the last probe that was answered with "ready".
     welcomed: Option<Instant>,
 }
@@ -28,10 +28,10 @@ impl Balancers {
     pub(super) fn note(&mut self, from: Option<IpAddr>, is_ready: bool, now: Instant) {
         self.0.retain(|_, prober| now - prober.asked <= INTERVAL_MAX);
         if self.0.len() < ADDRESSES_MAX || self.0.contains_key(&from) {
-            let new = Prober { asked: now, pauses: [Duration::ZERO; 4], welcomed: None };
+            let new = Prober { asked: now, intervals: [Duration::ZERO; 4], welcomed: None };
             let prober = self.0.entry(from).or_insert(new);
-            prober.pauses.rotate_right(1);
-            prober.pauses[0] = now - prober.asked;
+            prober.intervals.rotate_right(1);
+            prober.intervals[0] = now - prober.asked;
             prober.asked = now;
             prober.welcomed = is_ready.then_some(now).or(prober.welcomed);
         }
@@ -40,7 +40,7 @@ impl Balancers {
     /// Returns whether a balancer still asks, and has not been refused for long enough.
     pub(super) fn may_send(&self, now: Instant) -> bool {
         self.0.values().any(|prober| {
-            let interval = prober.pauses.into_iter().max().unwrap_or_default();
+            let interval = prober.intervals.into_iter().max().unwrap_or_default();
             let asks = !interval.is_zero() && now - prober.asked < interval + SLACK;
             asks && prober.welcomed.is_some_and(|at| now - at < interval * REFUSALS + SLACK)
         })

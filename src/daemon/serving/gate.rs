@@ -12,13 +12,13 @@ use crate::base::job::{Job, JobSignal};
 use crate::handles::engine::Engine;
 
 /// Age at which a judgement is renewed.
-const FRESH: Duration = Duration::from_millis(200);
+const FRESH_AGE_MAX: Duration = Duration::from_millis(200);
 /// Time for which a probe waits for the renewal, before it takes the judgement before. Many probes give up after 1 s.
-const PATIENCE: Duration = Duration::from_millis(700);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 /// Age up to which that judgement may be taken.
-const USABLE: Duration = Duration::from_secs(60);
+const USABLE_AGE_MAX: Duration = Duration::from_secs(60);
 /// Time after which a renewal shows that a core hangs. The questions to silent members end sooner.
-const RENEWAL_TIME: Duration = Duration::from_secs(10);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Gate of one node.
 #[derive(Default)]
@@ -85,16 +85,17 @@ pub fn probe(engine: &Engine, from: Option<IpAddr>) -> Result<(), String> {
     let gate = engine.local::<Gate>();
     let mut state = gate.state.lock();
     let is_younger = |state: &State, age| state.latest.as_ref().is_some_and(|(at, _)| at.elapsed() < age);
-    if state.phase != Phase::Stopping && state.renewing_since.is_none() && !is_younger(&state, FRESH) {
+    if state.phase != Phase::Stopping && state.renewing_since.is_none() && !is_younger(&state, FRESH_AGE_MAX)
+    {
         state.job.as_ref().ok_or("the node starts")?.wake();
         state.renewing_since = Some(Instant::now());
     }
     if let Some(began) = state.renewing_since {
-        let time = if is_younger(&state, USABLE) { PATIENCE } else { RENEWAL_TIME };
+        let time = if is_younger(&state, USABLE_AGE_MAX) { PROBE_TIMEOUT } else { RENEWAL_TIMEOUT };
         let left = time.saturating_sub(began.elapsed());
         gate.renewed.wait_while_for(&mut state, |state| state.renewing_since == Some(began), left);
     }
-    let hangs = state.renewing_since.is_some_and(|began| began.elapsed() >= RENEWAL_TIME);
+    let hangs = state.renewing_since.is_some_and(|began| began.elapsed() >= RENEWAL_TIMEOUT);
     let answer = match &state.latest {
         _ if state.phase == Phase::Stopping => Err("the node stops".to_owned()),
         Some((_, answer)) if !hangs => answer.clone(),

@@ -8,7 +8,7 @@ use crate::state::cluster::LeaseKind;
 use crate::uring::block_on;
 
 /// Time for another node to get a lease. It gets the lease of a silent node in any case.
-const LEASE_TIME: Nanos = Nanos::from_secs(3);
+const HAND_OVER_TIMEOUT: Nanos = Nanos::from_secs(3);
 
 /// Hands the node's work over. With `has_engine`, that includes all automatic leases, and else those of the buckets.
 pub(crate) fn hand_over(engine: &Engine, has_engine: bool) {
@@ -41,8 +41,10 @@ fn hand_leases_over(engine: &Engine, mut leases: Vec<&LeaseStatus>) {
     let asked = Vec::from_iter(leases.into_iter().filter_map(|lease| {
         let kind = LeaseKind::parse(&lease.lease)?;
         Some(match lease.shard {
-            Some(shard) => engine.admin().hand_shard_lease_over(ShardId(shard), kind, None, LEASE_TIME),
-            None => engine.admin().hand_lease_over(kind, None, LEASE_TIME),
+            Some(shard) => {
+                engine.admin().hand_shard_lease_over(ShardId(shard), kind, None, HAND_OVER_TIMEOUT)
+            }
+            None => engine.admin().hand_lease_over(kind, None, HAND_OVER_TIMEOUT),
         })
     }));
     for error in asked.into_iter().filter_map(|reply| reply.wait().err()) {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 /// Number of quiet times after which such a file is a problem.
 const QUIET_TIMES: u32 = 3;
-/// Shortest such time. A watcher looks once a second.
-const PATIENCE_MIN: Duration = Duration::from_secs(3);
+/// Shortest such time. A watcher polls once a second.
+const OVERDUE_MIN: Duration = Duration::from_secs(3);
 
 /// Files with content that is not registered, each with the time since which it has had such content.
 #[derive(Default)]
@@ -20,8 +20,8 @@ impl Busy {
 
     /// Returns the files that have waited for too long.
     pub(super) fn overdue(&self, quiet: Duration, now: Instant) -> impl Iterator<Item = &String> {
-        let patience = quiet.saturating_mul(QUIET_TIMES).max(PATIENCE_MIN);
-        self.0.iter().filter(move |(_, since)| now - **since >= patience).map(|(path, _)| path)
+        let limit = quiet.saturating_mul(QUIET_TIMES).max(OVERDUE_MIN);
+        self.0.iter().filter(move |(_, since)| now - **since >= limit).map(|(path, _)| path)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::deletions::{each_segment, is_file};
-use super::plan::{Manifest, Planned, RETRY, Registered, in_order};
+use super::plan::{Manifest, Planned, RETRY_DELAY, Registered, in_order};
 use super::scan::{Scan, changed_at, facts};
 use super::watcher::{Watcher, wall_clock};
 use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT};
@@ -28,7 +28,7 @@ impl Watcher {
         let is_due = self.plan.is_deletion_due();
         let is_hold_due = {
             let hold = self.directory.hold();
-            let is_old = self.looked_up.is_none_or(|at| at.elapsed() >= RETRY);
+            let is_old = self.looked_up.is_none_or(|at| at.elapsed() >= RETRY_DELAY);
             !hold.confirmed.is_empty() || (!hold.files.is_empty() && is_old)
         };
         if sealed.is_empty() && !is_due && !is_hold_due && !self.has_new_owners {
@@ -148,7 +148,7 @@ impl Watcher {
             match one.is_here {
                 true => self.foreign.note_removed(path),
                 // The node may still fetch the file, or find its pin.
-                false => self.recall_at = Some(Instant::now() + RETRY),
+                false => self.recall_at = Some(Instant::now() + RETRY_DELAY),
             }
         }
         Ok(())

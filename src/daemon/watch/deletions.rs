@@ -27,10 +27,10 @@ use crate::store::segment::is_cut_file;
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
 const PAGE: usize = 1000;
-/// Interval at which a request looks whether the watcher has committed the deletions.
-const LOOK: Duration = Duration::from_millis(50);
+/// Interval at which a request polls whether the watcher has committed the deletions.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for files that have to be fetched again, unless a request gives one.
-const DISCARD_TIME: Duration = Duration::from_secs(60);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Watched directories of a node, by shard.
 #[derive(Default)]
@@ -166,7 +166,7 @@ impl Directory {
     }
 
     /// Confirms the deletions that are held now, and waits until they are committed.
-    fn confirm(&self, args: &DeletionsBody, within: Duration) -> Result<Vec<String>, Refusal> {
+    fn confirm(&self, args: &DeletionsBody, timeout: Duration) -> Result<Vec<String>, Refusal> {
         let began = Instant::now();
         let paths = self.hold().files.keys().cloned().collect::<Vec<_>>();
         args.check_list(&DeletionsReport::id_of(&paths))?;
@@ -177,7 +177,7 @@ impl Directory {
             if left == 0 {
                 return Ok(paths);
             }
-            if began.elapsed() >= within {
+            if began.elapsed() >= timeout {
                 hold.confirmed.clear();
                 let text = "`ringway status` says why, then confirm them again";
                 return Err(unavailable(format!(
@@ -186,7 +186,7 @@ impl Directory {
                 )));
             }
             drop(hold);
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -210,7 +210,7 @@ pub(crate) fn is_watched(engine: &Engine, shard: u32) -> bool {
 /// Answers a request about held deletions.
 pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
     let shard = args.shard;
-    let within = Duration::from_millis(args.timeout_millis);
+    let timeout = Duration::from_millis(args.timeout_millis);
     let directory = Directory::of(engine, shard).ok_or_else(|| {
         not_found(format!(
             "this node has no section [register.{shard}]; ask the node that watches the directory"
@@ -223,9 +223,9 @@ pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, 
     }
     let paths = match args.action {
         DeletionsAction::List => directory.hold().files.keys().cloned().collect(),
-        DeletionsAction::Confirm => directory.confirm(args, within)?,
+        DeletionsAction::Confirm => directory.confirm(args, timeout)?,
         DeletionsAction::Discard => {
-            let done = discard_within(engine, shard, &|_| true, within)?;
+            let done = discard_within(engine, shard, &|_| true, timeout)?;
             if let Some((path, why)) = done.failed.first() {
                 let back = done.restored.len();
                 let failed = done.failed.len();
@@ -243,14 +243,14 @@ pub fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, 
 /// Brings back the files that have vanished from a watched directory and that the manifest still has, whether their
 /// deletion is held yet or not. Does nothing if this node does not watch the shard.
 pub fn discard(engine: &Engine, shard: u32, selects: &dyn Fn(&str) -> bool) -> Result<MissingFiles, Refusal> {
-    discard_within(engine, shard, selects, DISCARD_TIME)
+    discard_within(engine, shard, selects, DISCARD_TIMEOUT)
 }
 
 fn discard_within(
     engine: &Engine,
     shard: u32,
     selects: &dyn Fn(&str) -> bool,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<MissingFiles, Refusal> {
     let Some(directory) = Directory::of(engine, shard) else { return Ok(MissingFiles::default()) };
     let shard = engine.shard(ShardId(shard)).map_err(not_found)?;
@@ -277,7 +277,7 @@ fn discard_within(
     // Files that have come back by themselves stay, and their problems end.
     let returned = returned_files(&shard).wait().map_err(unavailable)?;
     paths.extend(returned.into_iter().filter(|path| selects(path) && is_file(&shard, path)));
-    let mut done = shard.admin().restore_missing_files(paths, within).wait().map_err(unavailable)?;
+    let mut done = shard.admin().restore_missing_files(paths, timeout).wait().map_err(unavailable)?;
     if !outlines.own.0.is_empty() {
         done.failed.extend(outlines.bring_back(selects).map_err(unavailable)?);
     }

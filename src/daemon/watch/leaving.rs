@@ -11,9 +11,9 @@ use crate::handles::engine::Engine;
 /// Quiet time while the node is about to leave. A file that has just landed is still told from the engine's.
 pub(super) const QUIET: Duration = Duration::from_secs(1);
 /// Time after a request for which that holds.
-const LASTS: Duration = Duration::from_secs(10);
-/// Interval at which a request looks for the watchers' answers.
-const LOOK: Duration = Duration::from_millis(50);
+const QUIET_TTL: Duration = Duration::from_secs(10);
+/// Interval at which a request polls for the watchers' answers.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Requests to one watcher.
 #[derive(Default)]
@@ -28,7 +28,7 @@ struct State {
 
 impl Leaving {
     pub(super) fn is_asked(&self) -> bool {
-        self.with(|state| state.asked.is_some_and(|at| at.elapsed() < LASTS))
+        self.with(|state| state.asked.is_some_and(|at| at.elapsed() < QUIET_TTL))
     }
 
     pub(super) fn answer(&self, began: Instant, unregistered: Option<String>) {
@@ -41,7 +41,7 @@ impl Leaving {
 }
 
 /// Waits until no watched directory has a file that is not registered. Names one when the time is over.
-pub fn register_closed_files(engine: &Engine, within: Duration) -> Result<(), String> {
+pub fn register_closed_files(engine: &Engine, timeout: Duration) -> Result<(), String> {
     let began = Instant::now();
     let directories = Directory::all(engine);
     directories.values().for_each(|directory| directory.leaving.with(|state| state.asked = Some(began)));
@@ -50,7 +50,7 @@ pub fn register_closed_files(engine: &Engine, within: Duration) -> Result<(), St
             let answer = directory.leaving.with(|state| state.answer.clone()).filter(|(at, _)| *at >= began);
             match answer.map(|(_, unregistered)| unregistered) {
                 Some(None) => break,
-                _ if began.elapsed() < within => thread::sleep(LOOK),
+                _ if began.elapsed() < timeout => thread::sleep(POLL_INTERVAL),
                 Some(Some(what)) => {
                     return Err(format!(
                         "{what} of shard {shard} is not registered; stop its engine, or see `ringway status`"

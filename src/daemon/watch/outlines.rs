@@ -29,13 +29,13 @@ use crate::store::blocking::outline::{Outline, Shape};
 use crate::store::blocking::paths::folders;
 use crate::store::blocking::placer::FilePlacer;
 
-/// Shortest pause between two checks of a shard.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Pause for each shard and for each entry, which is some hundred times the cost of its check.
-const PAUSE_EACH: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
-/// Pause before entries are checked again that have just changed. The store removes a folder with its last file.
-const SOON: Duration = Duration::from_secs(2);
+/// Shortest interval between two checks of a shard.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Interval for each shard and for each entry, which is some hundred times the cost of its check.
+const INTERVAL_EACH: Duration = Duration::from_millis(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// Delay before entries are checked again that have just changed. The store removes a folder with its last file.
+const RECHECK_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) type Failure = Box<dyn std::error::Error>;
 type Entries = BTreeSet<(String, Shape)>;
@@ -80,7 +80,7 @@ pub(super) fn start(engine: &Engine, watched: &BTreeSet<u32>) -> io::Result<Job>
     let shards = ids.filter_map(|id| engine.shard(ShardId(id)).ok());
     let mut all: Vec<Outlines> = shards.map(|shard| Outlines::new(engine, shard, false)).collect();
     let engine = engine.clone();
-    Job::periodic("ringway-outline", pause_for(all.len()), move |signal| {
+    Job::periodic("ringway-outline", interval_for(all.len()), move |signal| {
         if all.is_empty() || matches!(signal.wait(engine.admin().heard()), Some(Err(NoAnswer::Stopped))) {
             return ControlFlow::Break(());
         }
@@ -91,8 +91,8 @@ pub(super) fn start(engine: &Engine, watched: &BTreeSet<u32>) -> io::Result<Job>
     })
 }
 
-fn pause_for(count: usize) -> Duration {
-    PAUSE_EACH.mul_f64(count as f64).clamp(PAUSE, PAUSE_MAX)
+fn interval_for(count: usize) -> Duration {
+    INTERVAL_EACH.mul_f64(count as f64).clamp(INTERVAL_MIN, INTERVAL_MAX)
 }
 
 impl Outlines {
@@ -139,8 +139,8 @@ impl Outlines {
             self.listed = None;
             vec![self.problem(&error)]
         });
-        let longest = if is_new || !problems.is_empty() { SOON } else { PAUSE_MAX };
-        self.check_at = Instant::now() + pause_for(self.foreign.len()).min(longest);
+        let longest = if is_new || !problems.is_empty() { RECHECK_DELAY } else { INTERVAL_MAX };
+        self.check_at = Instant::now() + interval_for(self.foreign.len()).min(longest);
         self.reporter.set(problems);
         is_new
     }
@@ -217,7 +217,7 @@ impl Outlines {
         }
         (self.own, self.foreign) = Default::default();
         for SegmentInfo { path, root, origin, .. } in found {
-            let Ok(segment) = self.shard.open_within(&*path, PAUSE).wait() else { return Ok(false) };
+            let Ok(segment) = self.shard.open_within(&*path, INTERVAL_MIN).wait() else { return Ok(false) };
             let mut bytes = Vec::new();
             segment.file.take(Outline::BYTES_MAX).read_to_end(&mut bytes)?;
             let outline =
@@ -240,7 +240,7 @@ impl Outlines {
 
     fn land(&mut self) -> Result<Vec<Problem>, Failure> {
         if has_cuts(&self.shard) == Ok(true) {
-            // The keeper of the cuts looks after all names now.
+            // The keeper of the cuts manages all names now.
             return self.remember(|memory| *memory = Memory::default()).map(|()| Vec::new());
         }
         let own = self.own_paths();

@@ -7,8 +7,8 @@ use crate::base::ids::ShardId;
 use crate::flows::undelete::watchers;
 use crate::handles::engine::Engine;
 
-/// Pause between two questions to the members.
-const PAUSE: Duration = Duration::from_secs(5);
+/// Interval between two questions to the members.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Owners {
@@ -30,7 +30,7 @@ impl Owners {
         let began = Instant::now();
         let answer = watchers(engine, shard);
         // A silent member delays the answer, and the watcher with it.
-        self.ask_at = Some(Instant::now() + PAUSE.max(began.elapsed() * 10));
+        self.ask_at = Some(Instant::now() + POLL_INTERVAL.max(began.elapsed() * 10));
         let Ok((watching, silent)) = answer else { return false };
         let is_former = |node: &u64| {
             if silent.contains(node) { self.former.contains(node) } else { !watching.contains(node) }

@@ -14,8 +14,8 @@ use crate::shard::types::change::Change;
 use crate::store::blocking::paths::{entries_below, folders};
 use crate::store::segment::{Attributes, FolderModes};
 
-/// Pause before a refused file is tried again, and between two look-ups of the held paths.
-pub(super) const RETRY: Duration = Duration::from_secs(3);
+/// Delay before a refused file is retried, and between two look-ups of the held paths.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// Longest time for which deletions wait while further files vanish.
 const VANISHING_MAX: Duration = Duration::from_secs(60);
 /// Inodes of a known file that has to be registered again: after a write or a rename, and for another reason.
@@ -287,9 +287,9 @@ impl Plan {
     ) -> Vec<(&'a String, &'a Facts)> {
         let quiet_since = self.quiet_since(wall);
         let is_sealed = |(path, found): &(&String, &Facts)| {
-            let rests = self.refused.get(*path).is_some_and(|(at, _)| now - *at < RETRY);
+            let is_backing_off = self.refused.get(*path).is_some_and(|(at, _)| now - *at < RETRY_DELAY);
             let is_quiet = found.modified <= quiet_since && !self.written.contains_key(*path);
-            is_quiet && !rests && self.is_new(path, **found, received)
+            is_quiet && !is_backing_off && self.is_new(path, **found, received)
         };
         scan.files.iter().filter(is_sealed).collect()
     }

@@ -22,11 +22,11 @@ use crate::store::blocking::outline::Shape;
 use crate::store::blocking::paths::{entries_below, folders, with_folders};
 use crate::store::segment::FolderModes;
 
-/// Pause between two walks of an idle directory. These walks find the changes that send no notification.
-const PAUSE_MIN: Duration = Duration::from_secs(10);
-/// Further pause for each file, which is some hundred times the cost of its check.
-const PAUSE_PER_FILE: Duration = Duration::from_millis(8);
-const PAUSE_MAX: Duration = Duration::from_secs(1800);
+/// Interval between two walks of an idle directory. These walks find the changes that send no notification.
+const WALK_INTERVAL_MIN: Duration = Duration::from_secs(10);
+/// Further interval for each file, which is some hundred times the cost of its check.
+const WALK_INTERVAL_PER_FILE: Duration = Duration::from_millis(8);
+const WALK_INTERVAL_MAX: Duration = Duration::from_secs(1800);
 
 /// Size, inode and modification time of each file, as of its registration or its arrival.
 pub(super) type Known = BTreeMap<String, (u64, u64, i128)>;
@@ -85,7 +85,7 @@ pub(super) struct Scanner {
     mounts: Mounts,
     /// Device and inode of the directory that the node has open.
     root: Option<(u64, u64)>,
-    /// Time of the last walk, and the pause until the next one.
+    /// Time of the last walk, and the interval until the next one.
     walked: Option<(Instant, Duration)>,
     /// Whether the last scan holds until then, unless a notification comes.
     is_valid: bool,
@@ -121,7 +121,7 @@ impl Scanner {
 
     fn must_walk(&self) -> bool {
         // No watch tells of a rename above the directory.
-        self.walked.is_none_or(|(at, pause)| at.elapsed() >= pause) || self.root != self.find_root()
+        self.walked.is_none_or(|(at, interval)| at.elapsed() >= interval) || self.root != self.find_root()
     }
 
     fn find_root(&self) -> Option<(u64, u64)> {
@@ -150,9 +150,13 @@ impl Scanner {
         (scan.written, scan.arrived) =
             (mem::take(&mut self.source.written), mem::take(&mut self.source.arrived));
         scan.has_overflow = mem::take(&mut self.source.has_overflow);
-        let pause = (PAUSE_MIN + PAUSE_PER_FILE.mul_f64(scan.files.len() as f64)).min(PAUSE_MAX);
+        let interval = (WALK_INTERVAL_MIN + WALK_INTERVAL_PER_FILE.mul_f64(scan.files.len() as f64))
+            .min(WALK_INTERVAL_MAX);
         let walked = self.walked.map(|(at, _)| at).filter(|_| !mem::take(&mut self.source.has_walked));
-        self.walked = Some((walked.unwrap_or_else(Instant::now), if is_lasting { pause } else { PAUSE_MIN }));
+        self.walked = Some((
+            walked.unwrap_or_else(Instant::now),
+            if is_lasting { interval } else { WALK_INTERVAL_MIN },
+        ));
         self.is_valid = true;
         Some(scan)
     }
@@ -313,7 +317,7 @@ struct WatchedSource {
     shard: u32,
     disk: LocalDisk,
     notifications: Notifications,
-    /// Whether the next look has to read the whole directory, and whether one has done so.
+    /// Whether the next scan has to read the whole directory, and whether one has done so.
     must_walk: bool,
     has_walked: bool,
     /// Whether notifications were lost since this was last cleared.

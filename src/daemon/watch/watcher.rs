@@ -39,7 +39,7 @@ use crate::store::blocking::new_file::sync_folder;
 use crate::store::blocking::paths::entries_below;
 
 /// Interval between two checks of a directory.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Distance in nanoseconds from which on a file's time counts as lying in the future.
 const FUTURE: i128 = 60 * 1_000_000_000;
 
@@ -75,7 +75,7 @@ pub(super) struct Watcher {
     /// Modes of the last scan.
     pub(super) modes: Option<Modes>,
     pub(super) folder_modes: BTreeMap<String, u32>,
-    /// Whether a scan of this process has looked for the writes from before its start.
+    /// Whether a scan of this process has searched for the writes from before its start.
     has_scanned: bool,
     /// Known files that may have been written to before the start, until the manifest is up to date.
     pub(super) unseen: Vec<String>,
@@ -94,7 +94,7 @@ pub fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<Vec<Job>> {
     for one in watched {
         let mut watcher = Watcher::new(engine, one)?;
         let reporter = engine.problem_reporter();
-        jobs.push(Job::periodic("ringway-watch", LOOK_INTERVAL, move |_| watcher.poll(&reporter))?);
+        jobs.push(Job::periodic("ringway-watch", POLL_INTERVAL, move |_| watcher.poll(&reporter))?);
     }
     Ok(jobs)
 }
@@ -168,7 +168,7 @@ impl Watcher {
         if matches!(self.engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
             return ControlFlow::Break(());
         }
-        if let Some(problems) = self.look() {
+        if let Some(problems) = self.check() {
             reporter.set(problems.into_iter().map(|problem| problem.in_shard(self.shard.id())));
         }
         ControlFlow::Continue(())
@@ -188,7 +188,7 @@ impl Watcher {
     }
 
     /// Registers the changes since the last check. Returns what it has left out, or `None` if nothing has changed.
-    fn look(&mut self) -> Option<Vec<Problem>> {
+    fn check(&mut self) -> Option<Vec<Problem>> {
         let began = Instant::now();
         let is_leaving = self.directory.leaving.is_asked();
         self.plan.quiet =
