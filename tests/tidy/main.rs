@@ -21,6 +21,7 @@ mod public_api;
 mod results;
 mod source;
 mod tasks;
+mod threads;
 mod tiers;
 
 use source::{Source, mentions, name_at, words};
