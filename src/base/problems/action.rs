@@ -61,7 +61,7 @@ pub(crate) enum Action<'a> {
     RestoreMissingFiles,
     CreateBackup,
     RestoreBucket,
-    ListDeletions,
+    ListDeletions(ShardId),
     ConfirmDeletions,
     DiscardDeletions,
     RunEngine(ShardId, &'a str),
@@ -150,7 +150,7 @@ impl Action<'_> {
             Self::DeleteFile => "`ringway delete --shard N PATH`".to_owned(),
             Self::CreateBackup => "`ringway backup create DIR`".to_owned(),
             Self::RestoreBucket => "`ringway bucket restore NAME`".to_owned(),
-            Self::ListDeletions => "`ringway deletions list`".to_owned(),
+            Self::ListDeletions(shard) => format!("`ringway deletions list --shard {shard}`"),
             Self::ConfirmDeletions => "`ringway deletions confirm --shard N`".to_owned(),
             Self::RestoreMissingFiles | Self::DiscardDeletions => {
                 "`ringway deletions discard --shard N`".to_owned()
@@ -210,7 +210,7 @@ impl Action<'_> {
             Self::CreateBackup => "`Backups::create`".to_owned(),
             Self::Reload => "`Node::reload`".to_owned(),
             Self::RestoreBucket
-            | Self::ListDeletions
+            | Self::ListDeletions(_)
             | Self::ConfirmDeletions
             | Self::DiscardDeletions
             | Self::RunEngine(..)
@@ -250,7 +250,7 @@ impl From<Action<'_>> for Advice {
         let with_commands = action.command();
         let call = action.call();
         let lacks_call = call.is_none();
-        let name = || format!("the command `{}", with_commands.trim_start_matches("`ringway "));
+        let name = || format!("the command {}", with_commands.replacen("ringway ", "", 1));
         Self { with_calls: call.unwrap_or_else(name), with_commands, lacks_call }
     }
 }

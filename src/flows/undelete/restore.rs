@@ -101,7 +101,7 @@ impl EngineAdmin<'_> {
                 None if has_cuts(&shard)? => {
                     let why = advice!(
                         "{UNMATCHED}; it gets there a minute after its deletion, unless {} shows it",
-                        Action::ListDeletions
+                        Action::ListDeletions(id)
                     );
                     done.fail(path, why.text(self.engine.tools()));
                 }
