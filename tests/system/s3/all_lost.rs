@@ -58,9 +58,10 @@ impl Site {
     }
 
     fn wait_until_healthy(&self, nodes: u16) {
-        let healthy = format!("healthy: {nodes} of {nodes} members");
+        let all_answer = format!(": {nodes} of {nodes} members answer");
         until("the cluster is healthy", || {
-            printed(&self.run("cluster --check-at degraded")).contains(&healthy)
+            let checked = self.run("cluster --check-at degraded");
+            checked.status.success() && printed(&checked).contains(&all_answer)
         });
     }
 
