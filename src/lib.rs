@@ -34,8 +34,8 @@
 //! A node runs on threads of its own. Its handles work on any thread, with or without an asynchronous runtime. A call
 //! returns a [`Reply`], which is a future and has a method [`wait`](Reply::wait).
 //!
-//! [`Builder::start`], [`Builder::open`], [`Engine::shut_down`] and dropping the last [`Engine`] block. In a runtime,
-//! call them on a thread that may block, such as tokio's `spawn_blocking`.
+//! [`Builder::start`], [`Builder::open`], [`Engine::shut_down`] and dropping the last [`Engine`] block. So do `start`
+//! and the end of a `Node`. In a runtime, call them on a thread that may block, such as tokio's `spawn_blocking`.
 //!
 //! # Features
 //!

@@ -44,12 +44,11 @@ pub mod units;
 pub mod watch;
 
 pub use address::{Address, AddressError, local_address};
-pub use admin::access::{AdminAccess, AdminRules, EndedBody, time_proof};
+pub use admin::access::{EndedBody, time_proof};
 pub use admin::backups::BackupBody;
 pub use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub use admin::content::{ChunksBody, ChunksReport, ContentBody};
 pub use admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
-pub use admin::elsewhere;
 pub use admin::health::{
     RestoreBody, RestoreReport, ScrubBody, SegmentRow, SegmentRows, SyncBody, SyncReport,
 };
@@ -64,9 +63,9 @@ pub use admin::status::{MembersReport, StatusReport};
 pub use admin::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
 pub use admin::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 pub use admin::views::{ViewBody, ViewPage, ViewRow};
-pub use config::changeable::{Changeable, TlsFiles, Values};
+pub use config::changeable::TlsFiles;
 pub use config::file::{Cores, FileError, NodeFile, Registering};
 pub use config::load::{Loaded, load, load_installed};
-pub use config::s3::{S3Part, local_s3_url, plain_s3_url};
+pub use config::s3::{S3Part, local_s3_url};
 pub use http::{Document, Empty, ErrorBody, Refusal};
 pub use node::{choose_host, wait_for_config};

@@ -13,12 +13,12 @@ mod followed;
 mod host;
 pub mod messages;
 pub mod requests;
-pub mod run_keeper;
-pub mod runners;
+pub(crate) mod run_keeper;
+pub(crate) mod runners;
 pub mod runs;
 #[cfg(test)]
 mod runs_tests;
-pub mod stopping;
+pub(crate) mod stopping;
 mod threads;
 
 pub(crate) use threads::Directory;

@@ -9,5 +9,5 @@ mod compare;
 mod members;
 
 pub use change::{KeyBody, KeyChanged, KeyList, KeyRow, change, list};
-pub use compare::compare_files;
+pub(crate) use compare::compare_files;
 pub(crate) use members::{BETWEEN_MEMBERS, answer_member};

@@ -47,7 +47,7 @@ pub(crate) use deletions::{KeptReport, is_watched};
 pub use leaving::register_closed_files;
 pub(crate) use notifications::Notifications;
 pub(crate) use watcher::{Watched, end_former_watch};
-pub use watcher::{former_shards, start};
+pub(crate) use watcher::{former_shards, start};
 
 use crate::base::ids::Nanos;
 
