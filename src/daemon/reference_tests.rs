@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use support::page::{fields, lines, same, table};
 
+use super::admin::access::ReloadReport;
 use super::cuts::messages::{RunBody, RunReport};
 use super::cuts::requests::{ShardCuts, WaitBody, WaitReport};
 use super::metrics::{Disk, HostFacts, Sources};
