@@ -1,7 +1,7 @@
 //! Calls a function of the engine for every event of the cluster. A call that fails is repeated.
 
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +43,10 @@ pub struct HookRunner {
     /// The job is detached, because the hook may wait for the thread that drops this value.
     signal: JobSignal,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl UnwindSafe for HookRunner {}
+impl RefUnwindSafe for HookRunner {}
 
 impl Engine {
     /// Calls a function for every event of the cluster from now on, one after the other, on a thread of its own: for

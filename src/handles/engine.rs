@@ -3,6 +3,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -65,6 +66,9 @@ struct Shared {
     locals: Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     hosts: Mutex<Option<(Hosts, Running)>>,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl RefUnwindSafe for Shared {}
 
 /// Threads or executors that drive a node's cores. Dropping the value stops the cores.
 #[derive(Debug)]

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -118,6 +119,10 @@ pub struct Router {
     shard: Option<ShardId>,
     state: Arc<Mutex<State>>,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl UnwindSafe for Router {}
+impl RefUnwindSafe for Router {}
 
 /// Counters of a router.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

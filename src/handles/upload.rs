@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use crc32fast::Hasher;
@@ -54,6 +55,9 @@ struct Inner {
     /// Value of which each write in progress has a clone.
     writes: Arc<()>,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl RefUnwindSafe for Inner {}
 
 #[derive(Debug, Default)]
 struct State {

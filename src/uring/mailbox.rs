@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::{Future, poll_fn};
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
@@ -19,6 +20,9 @@ struct State<T> {
 }
 
 struct Shared<T>(Mutex<State<T>>);
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl<T> RefUnwindSafe for Shared<T> {}
 
 impl<T> Shared<T> {
     fn lock(&self) -> MutexGuard<'_, State<T>> {

@@ -1,6 +1,7 @@
 //! List of a node's problems, which all of its threads share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -28,6 +29,10 @@ struct Key {
 /// Problems of one node. Clones are the same list.
 #[derive(Clone, Debug, Default)]
 pub struct Problems(Arc<Mutex<State>>);
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl UnwindSafe for Problems {}
+impl RefUnwindSafe for Problems {}
 
 #[derive(Debug, Default)]
 struct State {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -37,6 +38,9 @@ pub(super) struct Shared {
     pub(super) options: LogOptions,
     state: Mutex<State>,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl RefUnwindSafe for Shared {}
 
 pub(super) struct State {
     /// Present file, or the reason why the writer has ended.

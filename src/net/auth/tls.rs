@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -24,6 +25,10 @@ pub struct Tls {
     pub binds_nodes: bool,
     seen: Arc<Mutex<Seen>>,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl UnwindSafe for Tls {}
+impl RefUnwindSafe for Tls {}
 
 /// Peers that have used TLS.
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
 //! Answers the calls that get an object, and those that return a page of a listing.
 
+use std::panic::RefUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -37,6 +38,9 @@ pub(crate) struct Got {
     place: Option<Mutex<Option<Arc<VersionPlace>>>>,
     _pin: Pin,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl RefUnwindSafe for Got {}
 
 /// Work that a get does in the same visit to the core.
 #[derive(Default)]

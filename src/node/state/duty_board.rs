@@ -3,6 +3,7 @@
 //! The keeper on the first core notes the grants, and each shard notes its fence. Every change asks for admission here.
 
 use std::collections::BTreeMap;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -23,6 +24,9 @@ pub(crate) struct DutyBoard {
     /// Whether a lease ends by the clock of the simulator, and not by that of the system.
     is_simulated: bool,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl RefUnwindSafe for DutyBoard {}
 
 #[derive(Debug, Default)]
 struct State {

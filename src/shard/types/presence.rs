@@ -3,6 +3,7 @@
 //! The shard's core notes the holders when it closes the shard or turns a call away. The reply of every call to a shard
 //! looks at this note when the call fails, so a call that was under way does not report a node that has stopped.
 
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -52,6 +53,9 @@ pub(crate) struct ShardPresence {
     /// Generation of the shard at its last opening.
     generation: AtomicU64,
 }
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl RefUnwindSafe for ShardPresence {}
 
 /// Watch on a shard from the beginning of a call.
 #[derive(Clone, Debug)]

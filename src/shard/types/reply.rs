@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::Future;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -32,6 +33,10 @@ struct Shared<T>(Mutex<State<T>>);
 /// reply, and says so. Such calls open a file or wait for news.
 #[must_use = "nothing else tells what came of the request"]
 pub struct Reply<T, E = NoAnswer>(Source<T, E>);
+
+// Public handles are unwind safe, and parking_lot's locks are not by themselves.
+impl<T, E> UnwindSafe for Reply<T, E> {}
+impl<T, E> RefUnwindSafe for Reply<T, E> {}
 
 /// Source of an answer.
 enum Source<T, E> {

@@ -1,6 +1,7 @@
 //! Makes the same calls from tokio, from another executor, and from threads without one. Handles also move between
 //! threads.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use ringway::admin::directory::DirectoryAdapter;
@@ -8,7 +9,8 @@ use ringway::admin::guest::GuestCore;
 use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
 use ringway::{
-    Builder, ChangeError, Durability, Engine, NewSegment, NoAnswer, Reply, Segment, Shard, block_on,
+    Builder, ChangeError, Durability, Engine, Log, NewSegment, NoAnswer, Object, Reply, Segment, Shard,
+    Upload, block_on,
 };
 
 use crate::calls::ShortCalls;
@@ -84,4 +86,15 @@ fn handles_and_replies_go_from_thread_to_thread() {
     sent::<Segment>();
     sent::<DirectoryAdapter>();
     sent::<Reply<u64, ChangeError>>();
+}
+
+#[test]
+fn handles_and_replies_cross_catch_unwind() {
+    fn unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
+    unwind_safe::<Engine>();
+    unwind_safe::<Shard>();
+    unwind_safe::<Object>();
+    unwind_safe::<Upload>();
+    unwind_safe::<Log>();
+    unwind_safe::<Reply<u64, ChangeError>>();
 }
