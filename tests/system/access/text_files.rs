@@ -5,7 +5,6 @@ use std::fs;
 use super::issued::Issued;
 use support::binary::{refused, write_private};
 use support::ports;
-use support::wait::until;
 
 const CHECK: &str = "config check --config node.toml";
 const FILES: [&str; 6] = ["node.toml", "secret", "keys.toml", "ca.crt", "own.crt", "own.key"];
@@ -33,7 +32,6 @@ fn a_node_and_its_commands_read_every_file_in_every_encoding() {
     let token = issued.told("token");
     let saved = FILES.map(|file| forms(&issued.text(file)));
     let _node = issued.start("node --config node.toml");
-    until("the node is ready", || issued.run("status --config node.toml").status.success());
     for (index, token_file) in forms(&token).iter().enumerate() {
         for (file, forms) in FILES.iter().zip(&saved) {
             write_private(issued.dir.path(), file, &forms[index]);
