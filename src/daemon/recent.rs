@@ -28,6 +28,7 @@ static HAS_LAYER: AtomicBool = AtomicBool::new(false);
 
 /// Event of the log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LogEvent {
     /// Time of the event, in milliseconds since 1970.
     pub(crate) unix_millis: u64,
@@ -39,7 +40,9 @@ pub struct LogEvent {
 
 /// Stored events, from the oldest to the latest.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LogReport {
+    /// Events, the oldest first.
     pub events: Vec<LogEvent>,
 }
 

@@ -15,6 +15,7 @@ use crate::s3::Offer;
 
 /// Result of reading the configuration again.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ReloadReport {
     /// Keys with new values, which the node uses from now on.

@@ -14,17 +14,22 @@ use crate::store::segment::Attributes;
 
 /// Batch of changes, as the command line sends it.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangeBody {
+    /// Number of the shard.
     pub shard: u32,
     /// Kind of change for every path: `register`, `update` or `delete`.
     pub kind: String,
+    /// Paths relative to the shard's directory.
     pub paths: Vec<String>,
     /// Reason of a deletion.
     #[serde(default)]
     pub reason: String,
-    /// Required durability: `committed`, `quorum` or `all`.
+    /// Required durability: `committed`, `quorum` or `all`. Unless it is `committed`, the answer is 503 while no
+    /// majority has the files.
     #[serde(default = "quorum")]
     pub durability: String,
+    /// Time to wait.
     pub timeout_millis: u64,
     /// Whether the time-out also ends a wait in which bytes move.
     #[serde(default)]
@@ -32,18 +37,21 @@ pub struct ChangeBody {
     /// Refuses to delete anything if a path is not registered.
     #[serde(default)]
     pub strict: bool,
-    /// Facts about the files to register, in the order of the paths. Empty if none are known.
+    /// Facts about the files to register: none, or one element for each path.
     #[serde(default)]
     pub facts: Vec<FileFacts>,
 }
 
 /// Facts about a file to register.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FileFacts {
     /// SHA-256 of the file, which the node checks.
     pub sha256: Option<String>,
+    /// Storage tier.
     #[serde(default)]
     pub tier: u8,
+    /// Labels, as names and values.
     #[serde(default)]
     pub labels: Vec<(String, String)>,
 }
@@ -78,11 +86,17 @@ impl FileFacts {
 
 /// Result of a batch.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangeReport {
+    /// Log index of the batch.
     pub index: u64,
+    /// Ids of the new segments.
     pub segments: Vec<String>,
+    /// Number of nodes that are known to have the files.
     pub landed: u32,
+    /// Number of the shard's replicas.
     pub replicas: u32,
+    /// Whether the durability was reached in time. If not, a majority has the files.
     pub reached: bool,
     /// Paths to delete that were not registered.
     #[serde(default)]

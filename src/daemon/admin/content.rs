@@ -25,8 +25,11 @@ const BRING_TIME: Duration = Duration::from_secs(5);
 
 /// Request for the digests of a segment's chunks.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChunksBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Path of the segment.
     pub path: String,
     /// Takes the node's own state, even if that lacks acknowledged changes.
     #[serde(default)]
@@ -35,9 +38,11 @@ pub struct ChunksBody {
 
 /// Answer to `ChunksBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChunksReport {
-    /// Id of the segment, for `ContentBody`.
+    /// Id of the segment.
     pub segment: String,
+    /// Size of the segment.
     pub bytes: u64,
     /// Root of the segment's digest tree.
     pub root: String,
@@ -50,15 +55,19 @@ pub struct ChunksReport {
 
 /// Request for the content of one chunk.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ContentBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Id of the segment.
     pub segment: String,
     /// Position of the chunk, from 0.
     pub chunk: u32,
     /// View that has the segment. The present manifest without it.
     #[serde(default)]
     pub view: Option<String>,
-    /// Segments of the view whose whole contents follow the chunk. The answer may end before any of them.
+    /// Ids of segments of the view, whose whole contents follow the chunk in this order. The answer may end before any
+    /// of them: beyond 2 MiB or 256 segments, or at one that cannot be read.
     #[serde(default)]
     pub further: Vec<String>,
 }

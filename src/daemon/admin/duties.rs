@@ -17,20 +17,26 @@ use crate::uring::block_on;
 
 /// Request to change a duty or a lease.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "change", rename_all = "snake_case")]
 pub enum DutyBody {
     /// Changes the plan for a member. Values that are missing stay as they are.
     Plan {
+        /// Number of the member.
         node: u64,
         /// `standalone`, `writer`, `reader` or `compactor`.
         #[serde(default)]
         duty: Option<String>,
+        /// Preference as the holder of a lease; 0 means never.
         #[serde(default)]
         priority: Option<u32>,
+        /// Whether the member takes no new work.
         #[serde(default)]
         drained: Option<bool>,
+        /// Failure domain.
         #[serde(default)]
         zone: Option<String>,
+        /// Time to wait.
         timeout_millis: u64,
     },
     /// Sets the rule of a lease. Times that are missing stay as they are.
@@ -42,16 +48,21 @@ pub enum DutyBody {
         /// Shard that gets a rule of its own. `None` for the cluster's lease.
         #[serde(default)]
         shard: Option<u32>,
+        /// Silence after which the holder has lost the lease.
         #[serde(default)]
         silence_millis: Option<u32>,
+        /// Time for which a node that lost the lease is avoided.
         #[serde(default)]
         cool_down_millis: Option<u32>,
+        /// Longest time of a switchover.
         #[serde(default)]
         hand_over_millis: Option<u32>,
+        /// Time to wait.
         timeout_millis: u64,
     },
     /// Hands a lease over.
     HandOver {
+        /// `writer` or `compactor`.
         lease: String,
         /// Shard of the lease. `None` for the cluster's lease.
         #[serde(default)]
@@ -59,15 +70,23 @@ pub enum DutyBody {
         /// Next holder. `None` for the best one.
         #[serde(default)]
         to: Option<u64>,
+        /// Time to wait.
         timeout_millis: u64,
     },
     /// Fixes the shards for buckets, unless they are fixed.
-    BucketShards { shards: Vec<u32>, timeout_millis: u64 },
+    BucketShards {
+        /// Shards for buckets.
+        shards: Vec<u32>,
+        /// Time to wait.
+        timeout_millis: u64,
+    },
 }
 
 /// Request to replace segments by their compaction.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CompactBody {
+    /// Number of the shard.
     pub shard: u32,
     /// Name of the compaction job, for the reason of the deletions.
     pub job: String,
@@ -75,9 +94,10 @@ pub struct CompactBody {
     pub outputs: Vec<String>,
     /// Paths of the segments that the new files replace.
     pub sources: Vec<String>,
-    /// Required durability of the new files: `committed`, `quorum` or `all`.
+    /// Required durability of the new files, as for a change.
     #[serde(default = "quorum")]
     pub durability: String,
+    /// Time to wait.
     pub timeout_millis: u64,
     /// Whether the time-out also ends a wait in which bytes move.
     #[serde(default)]
@@ -86,13 +106,17 @@ pub struct CompactBody {
 
 /// Request of a new node that has a join token.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InviteBody {
+    /// Request that the join token makes.
     pub request: String,
 }
 
 /// Answer to `InviteBody`, encrypted for that node.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InviteReport {
+    /// Encrypted answer for the new node.
     pub invitation: String,
 }
 

@@ -16,23 +16,30 @@ use crate::uring::block_on;
 
 /// Request to read segments again and repair the damaged ones.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ScrubBody {
+    /// Number of the shard.
     pub shard: u32,
     /// Paths of the segments. Empty for all segments on the node.
     #[serde(default)]
     pub paths: Vec<String>,
+    /// Time to wait.
     pub timeout_millis: u64,
 }
 
 /// Request to give a file of the node's engine its registered content again.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RestoreBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Path of the segment.
     pub path: String,
 }
 
 /// Answer to `RestoreBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RestoreReport {
     /// Whether the file had other content.
     pub restored: bool,
@@ -40,6 +47,7 @@ pub struct RestoreReport {
 
 /// Segment of a page, with what this node knows of its file.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SegmentRow {
     #[serde(flatten)]
     pub segment: SegmentStatus,
@@ -49,8 +57,11 @@ pub struct SegmentRow {
 
 /// Page of a manifest.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SegmentRows {
+    /// Segments in the order of their paths.
     pub segments: Vec<SegmentRow>,
+    /// Path after which the next page begins. `None` at the end.
     pub next: Option<String>,
     /// Growing files of the shard, on the first page.
     pub growing: Vec<TailStatus>,
@@ -130,23 +141,28 @@ fn refused(error: LocateError) -> Refusal {
 
 /// Request to bring a shard up to date.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SyncBody {
+    /// Number of the shard.
     pub shard: u32,
     /// Member to bring up to date. `None` for the node that answers.
     #[serde(default)]
     pub to: Option<u64>,
+    /// Time to wait.
     pub timeout_millis: u64,
 }
 
 /// Result of bringing a shard up to date.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SyncReport {
     /// Log index up to which all segments are installed on the node.
     pub due: u64,
     /// Index of the snapshot that the node installed in place of log entries, if there was one.
     pub snapshot: Option<u64>,
-    /// Number of segments that landed meanwhile. `None` for another member, whose number is unknown here.
+    /// Number of segments that landed meanwhile. `None` for another member.
     pub landed: Option<u64>,
+    /// Bytes received meanwhile. `None` for another member.
     pub bytes_fetched: Option<u64>,
 }
 

@@ -14,7 +14,9 @@ use crate::shard::types::members::{LevelError, MemberError};
 
 /// Request to wait until every file of the node has a good copy elsewhere.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CopiesBody {
+    /// Time to wait.
     pub timeout_millis: u64,
     /// Whether the node registers the closed files of its watched directories instead. It answers without `copies`,
     /// or with 424 while it cannot.
@@ -24,6 +26,7 @@ pub struct CopiesBody {
 
 /// Answer to `MemberBody` and to `CopiesBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RemovalReport {
     /// Files that depend on the node. `None` in answer to `closed_files`, and to a change that removes no node.
     pub copies: Option<CopyReport>,
@@ -72,12 +75,15 @@ fn refusal(error: MemberError) -> Refusal {
 
 /// Request to raise the level of the cluster.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LevelBody {
+    /// Time to wait.
     pub timeout_millis: u64,
 }
 
 /// Answer to `LevelBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LevelReport {
     /// Level of the cluster.
     pub level: u32,
@@ -85,20 +91,42 @@ pub struct LevelReport {
 
 /// Request to change the members.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "change", rename_all = "snake_case")]
 pub enum MemberBody {
     /// Adds a node.
-    Add { node: u64, address: SocketAddr, role: MemberRole, timeout_millis: u64 },
+    Add {
+        /// Number of the member.
+        node: u64,
+        /// Address for the other nodes.
+        address: SocketAddr,
+        /// Role of the member.
+        role: MemberRole,
+        /// Time to wait.
+        timeout_millis: u64,
+    },
     /// Changes the role of a member.
-    Role { node: u64, role: MemberRole, timeout_millis: u64 },
+    Role {
+        /// Number of the member.
+        node: u64,
+        /// Role of the member.
+        role: MemberRole,
+        /// Time to wait.
+        timeout_millis: u64,
+    },
     /// Removes a node.
     Remove {
+        /// Number of the member.
         node: u64,
+        /// Time to wait.
         timeout_millis: u64,
+        /// Whether the removal does not wait for copies.
         #[serde(default)]
         accept_loss: bool,
+        /// Whether a node that does not answer is awaited, and not taken for dead.
         #[serde(default)]
         expect_answer: bool,
+        /// Time to wait for copies, if it is shorter than `timeout_millis`.
         #[serde(default)]
         wait_millis: Option<u64>,
     },
@@ -107,6 +135,7 @@ pub enum MemberBody {
 /// Requested role of a member.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "daemon", derive(clap::ValueEnum))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum MemberRole {
     /// Votes once it has every segment.
@@ -118,8 +147,11 @@ pub enum MemberRole {
 
 /// Request to transfer leadership of a group.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TransferBody {
+    /// Number of the Raft group.
     pub group: u32,
+    /// New leader.
     pub to: u64,
 }
 

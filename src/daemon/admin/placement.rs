@@ -12,29 +12,38 @@ use crate::shard::types::presence::ShardError;
 
 /// Request to change the rules of placement. Values that are missing stay as they are.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlacementBody {
     /// Number of nodes that hold each shard. 0 means all of them.
     #[serde(default)]
     pub copies: Option<u32>,
+    /// Number of shards that are copied at a time.
     #[serde(default)]
     pub moves: Option<u32>,
+    /// Whether no new move begins.
     #[serde(default)]
     pub held: Option<bool>,
+    /// Silence after which a node's shards get copies elsewhere. 0 means never.
     #[serde(default)]
     pub replace_after_seconds: Option<u32>,
     /// Only returns the moves that the change would cause.
     #[serde(default)]
     pub dry_run: bool,
+    /// Time to wait.
     pub timeout_millis: u64,
 }
 
 /// Request to set or remove an operator's pin of a shard on a node.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PinBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Node that the shard is kept on.
     pub node: u64,
     /// Whether the pin exists afterwards.
     pub pinned: bool,
+    /// Time to wait.
     pub timeout_millis: u64,
 }
 

@@ -10,12 +10,18 @@ use crate::shard::types::recovery::{ShardRecovery, ShardRecoveryError, ShardReco
 
 /// Request to recover a shard, or to report what that would do.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RecoveryBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Whether the shard is recovered. Otherwise the node only reports.
     #[serde(default)]
     pub confirmed: bool,
+    /// Whether the shard may go on empty if no node that answers has its log, or without further appends of another
+    /// survivor.
     #[serde(default)]
     pub accept_loss: bool,
+    /// Time to wait.
     pub timeout_millis: u64,
 }
 

@@ -14,14 +14,15 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// Parameters of a page of a manifest.
 #[derive(PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SegmentsQuery {
-    /// Shard; 0 by default.
+    /// Number of the shard.
     pub shard: u32,
     /// Path after which the page begins, percent-encoded.
     pub after: Option<String>,
-    /// Largest number of segments, at most 1000.
+    /// Largest number of segments: at most 1000, which is the default.
     pub limit: usize,
-    /// With `true`, takes the node's own state. By default the answer is [current](files.md#current-answers), or 503.
+    /// Takes the node's own state. By default the answer is current, or 503 (docs/reference/files.md#current-answers).
     pub stale: bool,
 }
 

@@ -22,10 +22,11 @@ use crate::uring::block_on;
 
 /// Status of a node.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StatusReport {
     #[serde(flatten)]
     pub status: NodeStatus,
-    /// Id of the cluster's founding. `None` until the node knows it.
+    /// Random id of the cluster's founding. `None` until the node knows it.
     pub founding: Option<String>,
     /// Level of the cluster.
     pub level: ClusterLevel,
@@ -57,7 +58,9 @@ pub struct StatusReport {
 
 /// Members of the cluster.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MembersReport {
+    /// Members of the cluster, and other nodes that are still in a group.
     pub members: Vec<MemberStatus>,
     /// Level of the cluster.
     pub level: ClusterLevel,

@@ -24,15 +24,19 @@ const REMOVE_TIME: Nanos = Nanos::from_secs(30);
 
 /// Request for the next bytes of a growing file.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TailBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Path of the file.
     pub path: String,
-    /// Place of the client, `epoch.generation.offset`. `None` for the beginning of the file.
+    /// Place of the client, as the last answer gave it. `None` for the beginning of the file.
     #[serde(default)]
     pub place: Option<String>,
     /// Name under which the client's lag is reported.
     #[serde(default)]
     pub reader: Option<String>,
+    /// Time to wait for bytes, at most 3000.
     pub wait_millis: u64,
     /// Takes a sealed file as the node has it, even if an acknowledged change has replaced it.
     #[serde(default)]
@@ -41,29 +45,39 @@ pub struct TailBody {
 
 /// First line of the answer to `TailBody`. The bytes follow.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TailHead {
-    /// Place from which the client goes on.
+    /// Place from which the client goes on: `epoch.generation.offset`.
     pub place: String,
     /// Whether the bytes after `place` that the client has were replaced. The answer then has no bytes.
     pub gap: bool,
     /// Whether the file is sealed, and the client has all of it.
     pub end: bool,
+    /// Number of bytes that the client lacks.
     pub lag_bytes: u64,
+    /// Time since the first of these bytes was appended.
     pub lag_millis: u64,
 }
 
 /// Request to remove a growing file, or to accept its loss.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TailPathBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Path of the growing file.
     pub path: String,
 }
 
 /// Request to make a restored file a growing file.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TailRestoreBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Path of the file.
     pub path: String,
+    /// Size of the file.
     pub bytes: u64,
     /// Root of the content's digest tree.
     pub root: String,
@@ -71,8 +85,9 @@ pub struct TailRestoreBody {
 
 /// Answer to `TailRestoreBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TailRestoreReport {
-    /// Whether the growing file begins with the content.
+    /// Whether the growing file begins with the content. False if the path has another one.
     pub restored: bool,
 }
 

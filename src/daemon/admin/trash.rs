@@ -18,7 +18,9 @@ const MAYBE_NOT_LAST: &str =
 
 /// Request for a page of the files in all members' trashes.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrashListBody {
+    /// Number of the shard.
     pub shard: u32,
     /// Position `next` of the page before.
     #[serde(default)]
@@ -30,23 +32,33 @@ pub struct TrashListBody {
 
 /// Request for a piece of a file in a member's trash.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrashContentBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Id of the file's segment, as the list has it.
     pub segment: String,
+    /// Root of the file's digest tree.
     pub root: String,
+    /// Member whose trash is read.
     pub node: u64,
+    /// Position of the first byte.
     pub offset: u64,
 }
 
 /// Request to restore files into a shard.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrashRestoreBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Files to restore. One of `paths`, `since` and `segment` is required, and a file has to meet all that are given.
     pub selection: TrashSelection,
 }
 
 /// Request to empty this node's trash.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TrashEmptyBody {
     /// Shard whose files go. `None` for all.

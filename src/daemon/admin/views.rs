@@ -28,7 +28,9 @@ const VIEWS_MAX: usize = 64;
 
 /// Request for a page of a view.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ViewBody {
+    /// Number of the shard.
     pub shard: u32,
     /// View to read. Without it, the node opens its present one.
     #[serde(default)]
@@ -53,30 +55,40 @@ impl ViewBody {
 
 /// Page of a view.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ViewPage {
     /// Name of the view, for further requests.
     pub view: String,
     /// Log index of its version.
     pub index: u64,
+    /// Segments of the page.
     pub segments: Vec<ViewRow>,
     /// Path after which the next page begins. `None` at the end.
     pub next: Option<String>,
     /// Paths of the shard's growing files, if the request has opened the view.
     pub growing: Option<Vec<String>>,
-    /// Ends up to which these files belong to the view.
+    /// Ends up to which these files belong to the view, in the order of the openings. Every byte that was acknowledged
+    /// before the request is before its end.
     pub growing_ends: Vec<GrowingEnd>,
 }
 
 /// Segment of a view.
 #[derive(Serialize, Deserialize, Clone, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ViewRow {
+    /// Id of the segment.
     pub segment: String,
+    /// Path of the segment.
     pub path: String,
+    /// Size of the segment.
     pub bytes: u64,
     /// Root of the digest tree.
     pub root: String,
+    /// SHA-256, if it was given at the registration.
     pub sha256: Option<String>,
+    /// Storage tier.
     pub tier: u8,
+    /// Labels, as names and values.
     pub labels: Vec<(String, String)>,
     /// Time of the put in nanoseconds since 1970, if the file is an object.
     #[serde(default)]

@@ -21,13 +21,16 @@ const RACES_MAX: usize = 16;
 
 /// Request to make a bucket, to set its quota, or else to set its time.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BucketChange {
+    /// Name of the bucket.
     pub bucket: String,
-    /// Whether the bucket is made.
+    /// Whether the bucket is made. Otherwise the request sets its quota, or else its time in the trash.
     #[serde(default)]
     pub create: bool,
-    /// Time for which the trash keeps the bucket's versions. `None` leaves that to each node's `[trash]`.
+    /// Time for which the trash keeps the bucket's versions. 0 keeps nothing, and `None` leaves it to each node. It
+    /// must be `None` with `create`.
     #[serde(default)]
     pub keep_seconds: Option<u64>,
     /// Most bytes of the bucket's keys and parts. 0 removes the quota.
@@ -37,8 +40,11 @@ pub struct BucketChange {
 
 /// Result of such a request.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BucketChanged {
+    /// Name of the bucket.
     pub bucket: String,
+    /// Shard of the bucket.
     pub shard: u32,
     /// Whether the bucket was not as asked already.
     pub changed: bool,

@@ -20,10 +20,11 @@ const LEADER_TIME: Nanos = Nanos::from_secs(4);
 
 /// Buckets of the cluster.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BucketList {
     /// Buckets in the order of their names, with the deleted ones that a trash still has.
     pub buckets: Vec<BucketRow>,
-    /// Shards for buckets of which no holder has answered with a current state.
+    /// Shards of which no holder has told a current state, so that their buckets are missing.
     pub silent_shards: Vec<u32>,
     /// Members that have not answered. Their trashes do not count.
     pub silent_nodes: Vec<u64>,
@@ -31,29 +32,38 @@ pub struct BucketList {
 
 /// One bucket.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BucketRow {
+    /// Name of the bucket.
     pub name: String,
+    /// Whether the bucket is deleted, and a trash still has versions of it.
     pub is_deleted: bool,
     /// Whether a restore into the bucket runs, or was interrupted.
     pub is_restoring: bool,
+    /// Number of keys.
     pub objects: u64,
+    /// Size of the keys.
     pub bytes: u64,
+    /// Number of open uploads in parts.
     pub uploads: u64,
     /// Size of the parts of those uploads. It counts for the quota too.
     pub upload_bytes: u64,
+    /// Most bytes of the keys and parts.
     #[serde(default)]
     pub quota_bytes: Option<u64>,
     /// Number of the rules of expiry that are enabled.
     pub expiry_rules: u64,
-    /// Files and space in the trash of the node that has most.
+    /// Number of versions in the trash of the node that has most.
     pub trash_files: u64,
+    /// Space of these versions.
     pub trash_bytes: u64,
-    /// Time for which the trash keeps the versions, if the bucket has its own.
+    /// Time for which the trash keeps the versions. 0 keeps nothing, and `None` leaves it to each node.
     pub keep_seconds: Option<u64>,
     /// Earliest time to which the bucket can be restored, in seconds since 1970.
     pub restorable_since: Option<u64>,
+    /// Shard of the bucket.
     pub shard: u32,
-    /// Nodes that have told of the shard's manifest.
+    /// Holders of the shard that have answered.
     pub holders: Vec<u64>,
     /// Folder of the keys on the node that answers, if that is a holder.
     pub folder: Option<String>,

@@ -12,41 +12,48 @@ const NAMED_MAX: usize = 1000;
 
 /// Request of the command. Each may be repeated.
 #[derive(Serialize, Deserialize, Clone, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct RestoreStep {
-    /// Name that the command has drawn for this run.
+    /// Name that the client has drawn for this run. Every request needs it.
     pub job: String,
-    /// Node that has the job, from the first answer on.
+    /// Value `node` of the first answer, in all later requests.
     pub node: Option<u64>,
     /// Order, in the first request.
     pub order: Option<Order>,
-    /// Further keys of a backup, and whether still more follow.
+    /// Further keys of a backup. Each has the path `BUCKET/KEY`, and two zeros as its id.
     pub keys: Vec<BucketVersion>,
+    /// Whether a later request has further keys.
     pub has_more: bool,
-    /// Whether the plan is to be carried out. `None` leaves that open.
+    /// Decision on the plan. True carries it out, and false ends the restore.
     pub confirmed: Option<bool>,
-    /// Pieces that the node has wanted in this round.
+    /// Value `round` of the answer that has wanted the pieces.
     pub round: u64,
+    /// Pieces of the backup's contents, in the order of `wanted`.
     pub pieces: Vec<FedPiece>,
 }
 
 /// Keys to restore, and their time.
 #[derive(Serialize, Deserialize, Clone, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Order {
+    /// Bucket whose state is restored.
     pub bucket: String,
     /// Bucket that gets the keys, if that is another one.
     pub target: Option<String>,
+    /// Text with which the restored keys begin.
     pub prefix: String,
-    /// Time in seconds since 1970, its fraction, and the words that a person gave for it. 0.1.19 refuses a
-    /// fraction.
+    /// Time of the state, in seconds since 1970.
     pub at: u64,
+    /// Fraction of that time, in nanoseconds. 0.1.19 refuses it.
     #[serde(skip_serializing_if = "is_zero")]
     pub at_nanos: u64,
+    /// Time as it was typed. An unfinished restore is resumed by the same words, or by the same `at`.
     pub words: String,
     /// Name of the backup whose keys and contents the command sends.
     pub backup: Option<String>,
-    /// Whether that backup lacks keys.
+    /// Whether the backup lacks keys, so that none is deleted.
     pub is_incomplete: bool,
     /// Whether the restore goes on without the versions that are lacking.
     pub partial: bool,
@@ -54,29 +61,39 @@ pub struct Order {
 
 /// Piece of a backup's content in Base64, or the reason why the command cannot read it.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FedPiece {
+    /// Content in Base64.
     pub content: Option<String>,
+    /// Reason why the client cannot read the piece.
     pub error: Option<String>,
 }
 
 /// Piece of a backup's content that the node waits for.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WantedPiece {
+    /// Root of the content's digest tree.
     pub root: String,
+    /// Position of the first byte.
     pub offset: u64,
+    /// Size of the piece, at most 1 MiB.
     pub bytes: u64,
 }
 
 /// Phase of a restore.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
+    /// The node makes the plan.
     #[default]
     Planning,
     /// The plan waits for its confirmation.
     Planned,
+    /// The node carries the plan out.
     Restoring,
-    /// The plan is carried out, but for the named keys.
+    /// The plan is carried out, but for the `failures`.
     Done,
     /// The nodes lack a note or a content, and nothing was changed.
     Lacking,
@@ -90,13 +107,17 @@ pub enum Phase {
 
 /// Plan of a restore, and how far it has come.
 #[derive(Serialize, Deserialize, Clone, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RestoreProgress {
     /// Node that restores.
     pub node: u64,
+    /// Phase of the restore.
     pub phase: Phase,
-    /// Time of the state, and the last entry of the log in it that has changed these keys.
+    /// Time of the state or of the backup, in seconds since 1970.
     pub at: u64,
+    /// Last log entry of the state that has changed these keys. `None` for a backup, and if the notes have a gap.
     pub index: Option<u64>,
+    /// Fraction of `at`, in nanoseconds.
     #[serde(default)]
     pub at_nanos: u64,
     /// Number of keys that were written after that time, and within its second.
@@ -104,36 +125,47 @@ pub struct RestoreProgress {
     pub later_in_second: u64,
     /// Whether an earlier run has begun this restore.
     pub is_resumed: bool,
+    /// Whether the plan makes the target.
     pub creates_bucket: bool,
-    /// Whether the trash keeps the versions that the restore replaces.
+    /// Whether a trash keeps the versions that the plan replaces or deletes.
     pub can_be_undone: bool,
-    /// Keys of the plan.
+    /// Number of keys that the plan adds.
     pub added: u64,
+    /// Number of keys that it replaces.
     pub replaced: u64,
+    /// Number of keys that it deletes.
     pub deleted: u64,
+    /// Number of keys that it leaves.
     pub unchanged: u64,
     /// Size of the added and the replaced keys.
     pub bytes: u64,
-    /// Changes and bytes that are committed.
+    /// Number of committed changes.
     pub done: u64,
+    /// Size of these changes.
     pub done_bytes: u64,
-    /// Bytes of a large key that are on their way.
+    /// Bytes of a large key that are read and not committed yet.
     pub moving_bytes: u64,
-    /// Number of keys that are not restored, and the first of them.
+    /// Number of keys that are not restored.
     pub failed: u64,
+    /// First 1000 of these keys.
     pub failures: Vec<Failure>,
     /// Reason why the restore has ended early.
     pub error: Option<String>,
+    /// Number of the last request for pieces.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub round: u64,
+    /// Pieces of the backup's contents that the node waits for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub wanted: Vec<WantedPiece>,
 }
 
 /// Key that is not restored. An empty key stands for keys that nobody knows.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Failure {
+    /// Key. It is empty for keys that are unknown.
     pub key: String,
+    /// Reason.
     pub why: String,
 }
 

@@ -31,14 +31,17 @@ const REPORT: u8 = 2;
 
 /// Request of a runner to be connected.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RunBody {
+    /// Number of the shard.
     pub shard: u32,
     /// Random number in the name of the runner's socket.
     socket: u64,
     /// Random number by which the runner knows the node's connection. Every user of the host can see the socket.
     pub(super) key: u64,
-    /// Time between the stop signal and SIGKILL, and whether the time of a preset takes its place.
+    /// Time between the stop signal and SIGKILL.
     pub(super) stop_millis: u64,
+    /// Whether the time of a preset takes the place of `stop_millis`.
     #[serde(default)]
     pub(super) follows_preset: bool,
     /// Whether the runner tells how each engine has ended. Each one does, but a node of 0.1.19 has to be told so.
@@ -51,14 +54,17 @@ pub struct RunBody {
 
 /// Answer to `RunBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RunReport {
+    /// Directory of the shard.
     pub directory: PathBuf,
-    /// Stop signal of the preset, and its time until SIGKILL.
+    /// Signal with which the preset stops its engine.
     #[serde(default)]
     pub stop_signal: Option<i32>,
+    /// Time of the preset until SIGKILL.
     #[serde(default)]
     pub stop_millis: Option<u64>,
-    /// Whether the node knows `RunnerReport`. Each one does, but a runner of 0.1.19 has to be told so.
+    /// Whether the node takes reports about the engine. Each one does, but a runner of 0.1.19 has to be told so.
     pub(super) takes_reports: bool,
 }
 

@@ -25,39 +25,50 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Cuts of a shard, as this node knows them.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ShardCuts {
+    /// Number of the shard.
     pub shard: u32,
     /// Whether this node makes the cuts.
     pub is_writer: bool,
-    /// Number of the last cut, the node that has made it, and its age.
+    /// Number of the last cut that this node knows.
     pub last: Option<u64>,
+    /// Node that has made that cut.
     pub last_node: Option<u64>,
+    /// Age of that cut, by the clocks of both nodes.
     pub last_age_millis: Option<u64>,
-    /// Number of the cut that the directory has.
+    /// Number of the cut that the directory has, or from which its engine has gone on.
     pub landed: Option<u64>,
     /// Age of the oldest commit that is in no cut.
     pub uncut_age_millis: Option<u64>,
-    /// Number of the kept cuts, and the size of the files that only they have. Only the writer knows these.
+    /// Number of cuts that are kept after a large loss. Only the writer knows it, and the next four values.
     #[serde(default)]
     pub kept_cuts: Option<u64>,
+    /// Size of the files that only these cuts have.
     #[serde(default)]
     pub kept_bytes: Option<u64>,
-    /// Files that the patterns exclude on the writer, their size, and the path of the largest one.
+    /// Number of files that the patterns exclude.
     #[serde(default)]
     pub excluded_files: Option<u64>,
+    /// Size of these files.
     #[serde(default)]
     pub excluded_bytes: Option<u64>,
+    /// Path of the largest one.
     #[serde(default)]
     pub largest_excluded: Option<String>,
-    /// Whether `ringway run` has an engine on this node, and whether one such command waits.
+    /// Whether `ringway run` has an engine on this node.
     pub engine_runs: bool,
+    /// Whether a `ringway run` waits on this node.
     pub(crate) runner_waits: bool,
 }
 
 /// Request to wait until a majority has the engine's commits.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WaitBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Time for the cut to reach a majority.
     pub timeout_millis: u64,
     /// Files that the cut has to have. A path is absolute, or begins at the directory.
     #[serde(default)]
@@ -66,6 +77,7 @@ pub struct WaitBody {
 
 /// Answer to `WaitBody`.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WaitReport {
     /// Number of the cut that has the commits. `None` if the engine has never committed.
     pub cut: Option<u64>,

@@ -22,6 +22,7 @@ impl<T> Document<T> {
 
 /// Document without fields.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Empty {}
 
 pub fn json<T: Serialize>(body: T) -> String {

@@ -18,6 +18,7 @@ pub struct Refusal {
 
 /// Answer to a failed request.
 #[derive(Serialize, Deserialize, Default, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ErrorBody {
     /// Reason, for people.
     pub error: String,

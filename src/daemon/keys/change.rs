@@ -17,18 +17,24 @@ const PLAIN_REMEDY: &str = "or `s3.plain_beyond_loopback = true` on this node wh
 
 /// Request to add or to remove a key.
 #[derive(Serialize, Deserialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct KeyBody {
+    /// Id of the access key. Every request needs it.
     pub id: String,
-    /// Whether the key is removed. Otherwise it is added, with a new secret and these rights.
+    /// Whether the key is removed. Otherwise it is added, with a new secret.
     pub remove: bool,
+    /// Whether the key only reads.
     pub read_only: bool,
+    /// Buckets that the key may use. `None` for all.
     pub buckets: Option<Vec<String>>,
 }
 
 /// Result of such a request.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeyChanged {
+    /// Id of the access key.
     pub id: String,
     /// Secret of an added key. No other answer has it.
     pub secret: Option<String>,
@@ -40,7 +46,9 @@ pub struct KeyChanged {
 
 /// Keys of the cluster, and of this node's file.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeyList {
+    /// Access keys, without their secrets.
     pub keys: Vec<KeyRow>,
     /// Members that have not confirmed the cluster's keys.
     pub unconfirmed: Vec<u64>,
@@ -48,9 +56,13 @@ pub struct KeyList {
 
 /// One key, without its secret.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeyRow {
+    /// Id of the access key.
     pub id: String,
+    /// Whether the key only reads.
     pub read_only: bool,
+    /// Buckets that the key may use. `None` for all.
     pub buckets: Option<Vec<String>>,
     /// Whether the key comes from this node's file or environment.
     pub is_of_file: bool,

@@ -260,6 +260,7 @@ fn labelled(labels: &[Label<'_>]) -> Metric {
 
 /// Space on a disk.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Disk {
     /// Bytes that are free for the node.
     pub free: u64,

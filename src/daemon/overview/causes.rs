@@ -75,9 +75,11 @@ const LAST_RESORTS: [Kind; 4] =
 
 /// Problem with those that follow from it.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Cause {
-    /// The problem to mend. It has the highest severity of all.
+    /// Problem to solve. It is as severe as its worst consequence.
     pub cause: Finding,
+    /// Problems that follow from it. Their remedy is empty if that of the cause is all that helps.
     pub consequences: Vec<Finding>,
 }
 

@@ -10,12 +10,16 @@ use crate::daemon::cuts::runs::{EngineFigures, Run, RunState};
 
 /// Engine of a shard.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EngineRow {
+    /// Number of the shard.
     pub shard: u32,
-    /// `running`, `failing`, `failed`, `stopped`, `lost`, `finished`, or `none` if `ringway run` has started none.
+    /// `running`; `failing` again and again; `failed`; `stopped` by its node; `lost` with its node; `finished`; or
+    /// `none` if `ringway run` has started none.
     state: String,
-    /// Node of the last run, and the age of its state.
+    /// Node of the last run.
     node: Option<u64>,
+    /// Time since the state began.
     seconds: Option<u64>,
     /// Nodes on which `ringway run` waits.
     pub standbys: Vec<u64>,

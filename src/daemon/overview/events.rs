@@ -26,8 +26,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Change that a node has seen.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Event {
+    /// Time at which this node saw the event, in milliseconds since 1970.
     unix_millis: u64,
+    /// Description for people.
     text: String,
 }
 

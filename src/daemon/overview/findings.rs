@@ -25,16 +25,21 @@ const LOCAL: [&str; 9] = [
 
 /// Problem that several nodes may have in several shards.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Finding {
+    /// Kind of the problem.
     pub(super) kind: ProblemKind,
     /// Severity. `None` for a note that only states a fact.
     pub severity: Option<Severity>,
     /// Nodes that have the problem. Empty for a problem of the cluster.
     pub nodes: Vec<u64>,
+    /// Shards that have the problem.
     pub(super) shards: Vec<u32>,
     /// Description with its shards, node and path. Control characters are escaped, also in the remedy.
     pub message: String,
+    /// Advice, which may be empty.
     pub remedy: String,
+    /// Longest time for which a node has seen the problem. 0 if that is unknown.
     pub(super) seconds: u64,
 }
 

@@ -32,27 +32,39 @@ pub(in crate::daemon) type PendingFigures = Box<dyn FnOnce() -> Result<Option<Fi
 
 /// Cluster as one node sees it.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Overview {
+    /// Members and leases.
     pub cluster: ClusterReport,
+    /// Verdict with its reasons.
     pub verdict: Verdict,
-    /// Rows of the members, in the same order.
+    /// States and transfers of the members, in the order of their ids.
     pub nodes: Vec<NodeRow>,
+    /// Shards with their copies. A figure is `None` if no node has told it.
     pub shards: Vec<ShardRow>,
+    /// Engines of the shards that have a section with markers, or have had an engine.
     pub engines: Vec<EngineRow>,
+    /// Buckets of S3.
     buckets: Vec<BucketRow>,
+    /// Latest 30 changes that this node has seen, the latest first.
     events: Vec<Event>,
 }
 
 /// State and transfers of a member. The figures are `None` if it has told none.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeRow {
+    /// Number of the member.
     node: u64,
     /// State for people: that of the member, or `drained`, or `silent` until the leader has judged a silence.
     pub state: String,
     /// Whether the member has a full disk.
     pub is_full: bool,
+    /// Bytes received for the shards that the member has open. `None` if it has not told them.
     bytes_fetched: Option<u64>,
+    /// Bytes served from these shards.
     bytes_served: Option<u64>,
+    /// Endpoint for S3, if the member has one.
     s3: Option<S3Status>,
 }
 

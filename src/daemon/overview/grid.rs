@@ -27,25 +27,35 @@ const GOOD: [CopyState; 3] = [CopyState::Complete, CopyState::Fetching, CopyStat
 
 /// Shard with its copies.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ShardRow {
+    /// Number of the shard.
     pub shard: u32,
+    /// Leader of the shard's group.
     pub leader: Option<u64>,
     /// Holder of the writer lease.
     pub(super) writer: Option<u64>,
+    /// Number of files in the manifest.
     segments: Option<u64>,
+    /// Size of these files.
     bytes: Option<u64>,
     /// Number of copies that the shard should have.
     pub(super) wanted: usize,
     /// Whether the shard takes no writes for lack of space.
     pub(super) is_full: bool,
+    /// Reason for which the copies are not as the rules of placement demand.
     pub(super) waits_for: Option<String>,
+    /// Copies of the shard.
     pub(super) copies: Vec<CopyCell>,
 }
 
 /// Copy of a shard on one node.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct CopyCell {
+    /// Node with the copy.
     pub(super) node: u64,
+    /// State of the copy.
     pub(super) state: CopyState,
     /// Whether the disk of the copy or of its log is full.
     is_full: bool,
@@ -54,15 +64,21 @@ pub(super) struct CopyCell {
 }
 
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct CopyLag {
+    /// Number of committed log entries that the node has not installed.
     entries: u64,
+    /// Number of files that the copy lacks.
     files: u64,
+    /// Size of these files.
     bytes: u64,
+    /// Time for which the oldest of them is missing.
     seconds: u64,
 }
 
 /// State of a copy.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum CopyState {
     /// The copy has everything that is committed.

@@ -38,14 +38,17 @@ const LARGEST_BUCKETS: usize = 3;
 
 /// Verdict with its reasons.
 #[derive(Serialize, Deserialize, Clone)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Verdict {
+    /// State of the cluster (docs/reference/status.md#the-verdict).
     pub state: Grade,
-    /// Highest severity of the problems and notes.
+    /// Highest severity of the problems and notes, which `--check-at` compares.
     pub severity: Option<Severity>,
+    /// Numbers of members and shards, for people.
     pub summary: String,
     /// Reasons why the cluster is not healthy. Silent members come first, as the likely cause, and then outages.
     problems: Vec<Finding>,
-    /// Causes of those problems, each with its consequences.
+    /// Those problems for people: each cause once, the most severe first.
     pub causes: Vec<Cause>,
     /// Facts and warnings that do not count against the cluster, such as a move or a drained node.
     pub notes: Vec<Finding>,
@@ -53,13 +56,17 @@ pub struct Verdict {
 
 /// Verdict without its reasons, which may name files.
 #[derive(Serialize, Deserialize, Clone, Copy)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VerdictWord {
+    /// State of the cluster.
     pub state: Grade,
+    /// Highest severity of the problems and notes.
     pub severity: Option<Severity>,
 }
 
 /// State of the cluster in one word.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Grade {
     /// There is no problem.

@@ -58,20 +58,26 @@ pub(super) struct Hold {
 
 /// Request about the held deletions of a shard.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DeletionsBody {
+    /// Number of the shard.
     pub shard: u32,
+    /// Action on the deletions.
     pub action: DeletionsAction,
+    /// Time for the commit of the deletions, or for files that have to be fetched.
     pub timeout_millis: u64,
     /// Number of a kept cut.
     #[serde(default)]
     pub cut: Option<u64>,
-    /// Id of the list that a confirmation answers.
+    /// Id of the list that `confirm` answers. If that list has changed, the answer is 409. An empty id is for kept cuts
+    /// that cannot be listed.
     #[serde(default)]
     pub list_id: Option<String>,
 }
 
 /// Action on held deletions.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeletionsAction {
     /// Changes nothing.
@@ -84,7 +90,9 @@ pub enum DeletionsAction {
 
 /// Files that are held, were deleted, or are back.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DeletionsReport {
+    /// Number of files that are held back, were deleted, or are back.
     pub files: u64,
     /// First 1000 paths.
     pub paths: Vec<String>,
@@ -98,16 +106,21 @@ pub struct DeletionsReport {
 
 /// Cut that is kept after a large loss.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeptReport {
+    /// Number of the cut.
     pub cut: u64,
+    /// Age of the cut.
     pub age_millis: u64,
     /// Path that the head of the cut had, which names its last record.
     pub head: String,
     /// Whether only an operator ends it.
     pub is_held: bool,
-    /// Files that the last cut lacks, their size, and their first 1000 paths.
+    /// Number of its files that the last cut lacks.
     pub files: u64,
+    /// Size of these files.
     pub bytes: u64,
+    /// First 1000 paths of these files.
     pub paths: Vec<String>,
 }
 
