@@ -122,7 +122,10 @@ impl Entry {
 #[cfg(test)]
 pub(crate) trait Visitor {
     /// Takes a route with the text of its documentation comment.
-    fn visit<R: Route>(&mut self, doc: &'static str);
+    fn visit<R: Route<Body: schemars::JsonSchema, Answer: schemars::JsonSchema>>(
+        &mut self,
+        doc: &'static str,
+    );
 }
 
 fn answer_client<R: Handled>(call: &Call<'_>, text: &str) -> Result<Answer, Refusal> {

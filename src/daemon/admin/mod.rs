@@ -20,6 +20,10 @@ pub(super) mod health;
 pub(super) mod members;
 pub(super) mod placement;
 pub(super) mod recovery;
+#[cfg(all(test, feature = "pull"))]
+mod reference_tables;
+#[cfg(all(test, feature = "pull"))]
+mod reference_tests;
 pub mod routes;
 #[cfg(test)]
 mod routes_tests;

@@ -53,7 +53,7 @@ declare! {
     Verdict: Get "/v1/verdict", NoBody => overview::VerdictWord, Figures, Question,
         Here(|call, _| call.gatherer.word(call.engine, elsewhere::figures));
 
-    /// Returns the [status](#status) of the node.
+    /// Returns the status of the node.
     Status: Get "/v1/status", NoBody => status::StatusReport, Read, Question,
         Here(|call, _| status::report(call.engine));
 
@@ -65,7 +65,7 @@ declare! {
     Buckets: Get "/v1/buckets", NoBody => buckets::BucketList, Read, Question,
         Here(|call, _| buckets::list(call.engine));
 
-    /// Returns the whole [cluster](#cluster), gathered from all members.
+    /// Returns the whole cluster, gathered from all members.
     Cluster: Get "/v1/cluster", NoBody => ClusterReport, Read, Question,
         Here(|call, _| duties::cluster(call.engine));
 
@@ -77,11 +77,11 @@ declare! {
     Members: Get "/v1/members", NoBody => status::MembersReport, Read, Question,
         Here(|call, _| status::members(call.engine));
 
-    /// Returns the [overview](#overview) with the verdict. The status is 200 for every verdict.
+    /// Returns the verdict with the state of the whole cluster. The status is 200 for every verdict.
     Overview: Get "/v1/overview", NoBody => overview::Overview, Read, Question,
         Here(|call, _| call.gatherer.overview(call.engine, elsewhere::figures));
 
-    /// Returns the [placement](#placement) of the shards.
+    /// Returns the placement of the shards.
     Placement: Get "/v1/placement", NoBody => PlacementReport, Read, Question,
         Here(|call, _| placement::show(call.engine));
 
@@ -127,11 +127,11 @@ declare! {
     RaiseLevel: Post "/v1/level", members::LevelBody => members::LevelReport, Full, Repeatable,
         Here(|call, body| members::raise_level(call.engine, &body));
 
-    /// Sets or removes an operator's pin of a shard, and returns the [placement](#placement).
+    /// Sets or removes an operator's pin of a shard, and returns the placement.
     Pin: Post "/v1/pin", placement::PinBody => PlacementReport, Full, Repeatable,
         Here(|call, body| placement::pin(call.engine, &body));
 
-    /// Changes the rules of placement, and returns the [placement](#placement).
+    /// Changes the rules of placement, and returns the placement. Values that are missing stay as they are.
     ChangePlacement: Post "/v1/placement", placement::PlacementBody => PlacementReport, Full, Repeatable,
         Here(|call, body| placement::change(call.engine, &body));
 
@@ -187,7 +187,8 @@ declare! {
     Restored: Post "/v1/restored", RestoredFiles => Empty, Full, Repeatable,
         Here(|call, body| change::restored(call.engine, &body));
 
-    /// Returns the next bytes of a growing file, after a line of JSON. Answers 409 if the file was removed or deleted.
+    /// Returns the next bytes of a growing file, after a line with the answer's JSON. Answers 409 if the file was
+    /// removed or deleted.
     Tail: Post "/v1/tail", tails::TailBody => TailPiece, Full, Question,
         AnyHolder(|body| Wanted::shard(body.shard), |local, body| tails::follow(local.engine, body));
 
@@ -212,7 +213,7 @@ declare! {
     RestoreTrash: Post "/v1/trash/restore", trash::TrashRestoreBody => TrashRestored, Full, Repeatable,
         Chosen(trash::other_writer, |local, body| trash::restore(local.engine, &body));
 
-    /// Removes the files in this node's trash.
+    /// Removes the files in this node's trash. The answer has their number and their space, and 0 in its other fields.
     EmptyTrash: Post "/v1/trash/empty", trash::TrashEmptyBody => TrashStatus, Full, Once,
         Here(|call, body| trash::empty(call.engine, &body));
 
@@ -224,8 +225,8 @@ declare! {
     ChangeKey: Post "/v1/keys", keys::KeyBody => keys::KeyChanged, Full, Repeatable,
         Here(|call, body| keys::change(call.engine, body, call.is_private));
 
-    /// Takes one step of a [restore](../operation.md#a-bucket-as-it-was), and returns its progress. The restore pauses
-    /// after 3 s without a request, and ends after ten minutes without one.
+    /// Takes one step of a [restore](../operation.md#a-bucket-as-it-was), and returns its progress. Each request may
+    /// be repeated. The restore pauses after 3 s without a request, and ends after ten minutes without one.
     RestoreBucket: Post "/v1/buckets/restore", buckets::RestoreStep => buckets::RestoreProgress, Full, Repeatable,
         Here(|call, body| buckets::step(call.engine, body));
 

@@ -17,12 +17,15 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SegmentsQuery {
     /// Number of the shard.
+    #[cfg_attr(test, schemars(default))]
     pub shard: u32,
     /// Path after which the page begins, percent-encoded.
     pub after: Option<String>,
     /// Largest number of segments: at most 1000, which is the default.
+    #[cfg_attr(test, schemars(default))]
     pub limit: usize,
     /// Takes the node's own state. By default the answer is current, or 503 (docs/reference/files.md#current-answers).
+    #[cfg_attr(test, schemars(default))]
     pub stale: bool,
 }
 

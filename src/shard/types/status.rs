@@ -146,8 +146,7 @@ pub struct ShardStatus {
     /// Whether the shard is ready. A ready shard meets all of these conditions:
     /// - Its group has a leader, and the group's log works on this node.
     /// - Since this start, a leader has said what is committed, and all of that is installed here.
-    /// - Everything is installed that was committed `limits::READY_LAG` ago, or up to twice that time ago. A put that
-    ///   is on its way may take longer.
+    /// - Everything is installed that was committed 5 to 10 seconds ago. A put on its way may take longer.
     /// - No segment is damaged, and fetches do not wait for space on the disk.
     pub ready: bool,
     /// Number of segments in the shard's manifest.

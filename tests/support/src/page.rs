@@ -7,9 +7,8 @@ use std::{env, fs};
 use serde_json::Value;
 
 const PAGES: [&str; 4] = ["commands", "configuration", "http", "metrics"];
-/// Line after which the rest of a page is generated.
-const MARK: &str =
-    "<!-- `UPDATE_PAGES=1 cargo test --bin ringway reference` writes the rest from the help. -->\n";
+/// Beginning of the line after which the rest of a page is generated.
+const MARK: &str = "<!-- `UPDATE_PAGES=1 ";
 const LINE_CHARACTERS_MAX: usize = 120;
 
 /// Returns the root of this checkout. `cargo package` builds this package without the pages, so tests read them when
@@ -30,9 +29,10 @@ fn read(page: &str) -> String {
 #[track_caller]
 pub fn generated(page: &str, text: &str) {
     let whole = read(page);
-    let (head, present) = whole.split_once(MARK).expect("the page has a generated part");
+    let mark = whole.find(MARK).expect("the page has a generated part");
+    let (head, present) = whole.split_at(mark + whole[mark..].find('\n').expect("the line ends") + 1);
     if env::var_os("UPDATE_PAGES").is_some() {
-        return fs::write(path(page), [head, MARK, text].concat()).expect("written");
+        return fs::write(path(page), [head, text].concat()).expect("written");
     }
     let first = present.lines().zip(text.lines()).find(|(present, wanted)| present != wanted);
     assert!(present == text, "{page}.md is outdated; run this test with UPDATE_PAGES=1: {first:#?}");
@@ -52,14 +52,24 @@ pub fn paragraphs(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Returns the rows of the table under a heading, without its title row and without backticks. A first cell that lists
-/// several names gives one row for each. `Arguments` joins the tables of all commands, with the command as first cell.
+/// Replaces each link by its text.
+fn without_links(text: &str) -> String {
+    let Some((before, after)) = text.split_once("](") else { return text.to_owned() };
+    let (head, linked) = before.rsplit_once('[').expect("the link begins");
+    let (_, rest) = after.split_once(')').expect("the link ends");
+    [head, linked, &without_links(rest)].concat()
+}
+
+/// Returns the rows of the last table under a heading, without its title row, backticks and links. A first cell that
+/// lists several names gives one row for each. `Arguments` joins the tables of all commands, with the command as first
+/// cell.
 #[track_caller]
 pub fn table(heading: &str) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for section in PAGES.map(read).join("\n").split("\n#") {
         let title = section.lines().next().unwrap_or_default().trim_start_matches('#').trim();
-        for line in section.lines().filter(|line| line.starts_with('|')).skip(2) {
+        let body = section.rsplit("\n|---").next().unwrap_or_default();
+        for line in body.lines().skip(1).filter(|line| line.starts_with('|')).map(without_links) {
             let cells = line.trim_matches('|').split('|').map(|cell| cell.trim().replace('`', ""));
             let cells: Vec<String> = cells.collect();
             if title == heading {

@@ -10,8 +10,8 @@ use support::binary::{files, flip_bit, printed, refused};
 #[test]
 fn a_bucket_returns_as_it_was_and_a_second_restore_undoes_that() {
     let store = Store::found(1, "2");
-    as_told("Command output", "bucket create", store.told(1, "bucket create lake"));
-    as_told("Command output", "bucket set", store.told(1, "bucket set lake --keep 7d"));
+    as_told("bucket create", store.told(1, "bucket create lake"));
+    as_told("bucket set", store.told(1, "bucket set lake --keep 7d"));
     let (before, at) = store.fill(1, "lake");
     store.spoil(1, "lake");
     let spoiled = store.keys(1, "lake");
@@ -22,14 +22,14 @@ fn a_bucket_returns_as_it_was_and_a_second_restore_undoes_that() {
         json!(["added", "replaced", "deleted", "unchanged"].map(|name| &done[name])),
         json!([2, 2, 1, 1])
     );
-    as_told("Command output", "bucket restore", done);
+    as_told("bucket restore", done);
     assert!(store.keys(1, "lake") == Some(before));
     store.told(1, &format!("bucket restore --yes s3://lake/ --at {later}"));
     assert!(store.keys(1, "lake") == spoiled);
 
     let row = store.row(1, "lake");
     assert_eq!(json!([row["objects"], row["bytes"], row["keep_seconds"]]), json!([4, 60_009, 7 * 86_400]));
-    as_told("Command output", "bucket list", store.told(1, "bucket list"));
+    as_told("bucket list", store.told(1, "bucket list"));
     assert!(printed(&store.run(1, "bucket list")).contains("58.60 KiB"));
     refused(&store.run(1, "bucket restore --yes lake --at 2h"), 9, "no key was changed");
     refused(&store.run(1, "bucket restore --yes lake --at 2999-01-01"), 1, "has not come yet");
