@@ -7,6 +7,7 @@
 //! | `pull` | copies a directory between two hosts, without a cluster |
 //! | `cuts` | replicates the directory of an engine that knows nothing of Ringway (D41) |
 //! | `backup` | makes backups as plain files, and restores them (D35) |
+//! | `restore` | brings objects back, from a backup, from the trash or from the past of a bucket (D46) |
 //! | `undelete` | lists the trashes of the members, and restores from them (D34) |
 //! | `migrate` | has what these jobs need only for the stored data of early releases |
 
@@ -19,4 +20,6 @@ pub(crate) mod directory;
 mod migrate;
 #[cfg(feature = "pull")]
 pub(crate) mod pull;
+#[cfg(feature = "server")]
+pub(crate) mod restore;
 pub(crate) mod undelete;

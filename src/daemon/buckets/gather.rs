@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::list::ask_for_figures;
 use super::members::{self, Question, ask, ask_each};
-use super::past::{Evidence, NodeNotes};
 use crate::base::buckets::{NotedRange, bucket_of, reach};
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::daemon::http::{Refusal, unavailable};
+use crate::flows::restore::past::{Evidence, NodeNotes};
 use crate::flows::undelete::{TrashSelection, TrashSource};
 use crate::handles::engine::Engine;
 use crate::s3::record_of;

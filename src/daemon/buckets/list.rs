@@ -233,3 +233,27 @@ fn with_folders(engine: &Engine, mut rows: Vec<BucketRow>) -> Vec<BucketRow> {
     }
     rows
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_of_a_member_have_each_bucket_once_and_the_furthest_manifest_counts() {
+        let live = Vec::from_iter(
+            (0..5000).map(|number| LiveBucket { name: format!("b{number:04}"), ..LiveBucket::default() }),
+        );
+        let all = ShardBuckets { applied: Some(9), live, ..ShardBuckets::default() };
+        let mut after = Some(String::new());
+        let mut paged = Vec::new();
+        while let Some(name) = after {
+            let page = page_after(vec![all.clone()], &name);
+            paged.extend(page.shards[0].live.clone());
+            after = page.next;
+        }
+        assert_eq!(paged, all.live);
+        let lagging = ShardBuckets { applied: Some(8), ..ShardBuckets::default() };
+        let rows = rows(&BTreeMap::from([(0, BTreeMap::from([(1, all), (2, lagging)]))]));
+        assert_eq!((rows.len(), &rows[0].holders), (5000, &vec![1, 2]));
+    }
+}

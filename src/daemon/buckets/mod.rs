@@ -6,8 +6,7 @@
 //! A restore runs on a node that may write its target, while the command asks for its progress:
 //! 1. `job` has the restores of this node, and `messages` what they exchange with the command.
 //! 2. `restore` is the course of one. `gather` asks all members for the versions and the notes of the bucket.
-//! 3. `past` derives the state at one place of the log from those, and `plan` the changes that lead there. Both are
-//!    pure.
+//! 3. `flows::restore` derives the state at one place of the log from those, and the changes that lead there.
 //! 4. `apply` commits the changes, with the bytes that `contents` reads and verifies.
 
 mod apply;
@@ -20,11 +19,7 @@ mod job;
 mod list;
 mod members;
 mod messages;
-mod past;
-mod plan;
 mod restore;
-#[cfg(test)]
-mod tests;
 
 pub use change::{BucketChange, BucketChanged, change};
 pub use expiry::expire;

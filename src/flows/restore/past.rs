@@ -18,22 +18,22 @@ const PLACES_MAX: usize = 16;
 const LEAD_MAX: u64 = 60 * Nanos::SECOND.0;
 
 /// Log index and ordinal of a segment.
-pub(super) type Id = (u64, u32);
+pub(crate) type Id = (u64, u32);
 
 /// Versions and notes of a bucket's keys, as the members have told them.
-pub(super) struct Evidence {
-    pub(super) live: LivePage,
+pub(crate) struct Evidence {
+    pub(crate) live: LivePage,
     removed: BTreeMap<(Id, String), Removed>,
     /// Ranges of each member that has told all of its notes.
-    pub(super) noted: Vec<NodeNotes>,
+    pub(crate) noted: Vec<NodeNotes>,
     /// Reasons why the other members have not.
-    pub(super) silent: Vec<String>,
+    pub(crate) silent: Vec<String>,
 }
 
 /// Ranges in which one member has lacked no note.
-pub(super) struct NodeNotes {
-    pub(super) era: u64,
-    pub(super) ranges: Vec<NotedRange>,
+pub(crate) struct NodeNotes {
+    pub(crate) era: u64,
+    pub(crate) ranges: Vec<NotedRange>,
 }
 
 struct Removed {
@@ -45,27 +45,27 @@ struct Removed {
 
 /// Place from which a content can be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Place {
+pub(crate) enum Place {
     Live(Id),
     Trash(NodeId, Id),
 }
 
 /// State of a bucket at one place of its log.
 #[derive(Default)]
-pub(super) struct PastState {
+pub(crate) struct PastState {
     /// Record and keys, by their paths.
-    pub(super) versions: BTreeMap<String, BucketVersion>,
+    pub(crate) versions: BTreeMap<String, BucketVersion>,
     /// Places of each content, by its root.
-    pub(super) places: BTreeMap<String, Vec<Place>>,
+    pub(crate) places: BTreeMap<String, Vec<Place>>,
     /// Last entry of the state that is known to have changed these versions.
-    pub(super) index: u64,
+    pub(crate) index: u64,
     /// Reason why versions may be missing.
-    pub(super) gap: Option<String>,
+    pub(crate) gap: Option<String>,
 }
 
 impl NodeNotes {
     /// Keeps the parts that later ranges of the member have too. It may have forgotten a note between two pages.
-    pub(super) fn narrow(&mut self, era: u64, later: &[NotedRange]) {
+    pub(crate) fn narrow(&mut self, era: u64, later: &[NotedRange]) {
         let later = if era == self.era { later } else { &[] };
         let shared = |own: &NotedRange, other: &NotedRange| {
             NotedRange { to: own.to.min(other.to), ..*own }.after(other.from)
@@ -76,11 +76,11 @@ impl NodeNotes {
 }
 
 impl Evidence {
-    pub(super) fn new(live: LivePage) -> Self {
+    pub(crate) fn new(live: LivePage) -> Self {
         Self { live, removed: BTreeMap::new(), noted: Vec::new(), silent: Vec::new() }
     }
 
-    pub(super) fn add_note(&mut self, node: NodeId, note: BucketNote) {
+    pub(crate) fn add_note(&mut self, node: NodeId, note: BucketNote) {
         let BucketNote { version, life, is_kept, is_pending } = note;
         let era = self.era();
         let key = (version.id, version.root.clone());
@@ -100,12 +100,12 @@ impl Evidence {
     }
 
     /// Returns the first time of the log's era, if the log has a time.
-    pub(super) fn era(&self) -> Option<u64> {
+    pub(crate) fn era(&self) -> Option<u64> {
         self.live.clock.as_ref().map(|clock| clock.era.time)
     }
 
     /// Returns the state at a time, or after the entry `ceiling` if that is earlier. Times are in nanoseconds.
-    pub(super) fn state_at(&self, time: u64, present: u64, ceiling: u64) -> PastState {
+    pub(crate) fn state_at(&self, time: u64, present: u64, ceiling: u64) -> PastState {
         let (moment, after, gap) = match self.whole_since(time, present) {
             Ok((moment, after)) => (moment.at_most(ceiling), Some(after), None),
             Err(gap) => (Moment::by_time(time), None, Some(gap)),
@@ -158,7 +158,7 @@ impl Evidence {
     }
 
     /// Returns the number of paths with a prefix that were written after a time, and within its second.
-    pub(super) fn written_later_in_second(&self, time: u64, prefix: &str) -> u64 {
+    pub(crate) fn written_later_in_second(&self, time: u64, prefix: &str) -> u64 {
         let live = self.live.versions.iter().map(|(version, began)| (version, *began));
         let removed = self.removed.values().filter_map(|one| Some((&one.version, one.life?.began)));
         let later = live.chain(removed).filter(|(version, began)| {

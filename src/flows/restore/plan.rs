@@ -13,24 +13,24 @@ const BLOCK_BYTES: u64 = 4096;
 
 /// Change of one key. It requires the version that the plan has seen.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Step {
+pub(crate) struct Step {
     /// Path in the target.
-    pub(super) path: String,
-    pub(super) present: Option<Id>,
+    pub(crate) path: String,
+    pub(crate) present: Option<Id>,
     /// Version that the key gets, under its own path. `None` deletes the key.
-    pub(super) wanted: Option<BucketVersion>,
+    pub(crate) wanted: Option<BucketVersion>,
     /// Whether the target's shard still has that version, so that a copy needs no bytes.
-    pub(super) is_copy: bool,
+    pub(crate) is_copy: bool,
 }
 
 /// Changes of a restore.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// Deletions come first, because a key may need the name of a folder, or the other way round.
-    pub(super) steps: Vec<Step>,
-    pub(super) unchanged: u64,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) unchanged: u64,
     /// Paths of the target whose content nobody has. They stay as they are.
-    pub(super) lacking: Vec<String>,
+    pub(crate) lacking: Vec<String>,
     /// Bytes and files that the changes write, and those that they move to the trash.
     written: [u64; 2],
     displaced: [u64; 2],
@@ -38,7 +38,7 @@ pub(super) struct Plan {
 
 /// Source of a wanted version's content.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Supply {
+pub(crate) enum Supply {
     Lacking,
     Readable,
     /// The target's shard has the version itself.
@@ -49,7 +49,7 @@ impl Plan {
     /// Plans the way from the `present` keys to the `wanted` ones, which are given by their paths in the target.
     ///
     /// Unless `is_whole`, the wanted keys may lack some, so that no key is known to be surplus.
-    pub(super) fn new(
+    pub(crate) fn new(
         wanted: BTreeMap<String, BucketVersion>,
         present: &BTreeMap<&str, &BucketVersion>,
         is_whole: bool,
@@ -88,7 +88,7 @@ impl Plan {
     }
 
     /// Returns a change whose content is only in versions that other changes remove.
-    pub(super) fn loses_source(&self, places: &BTreeMap<String, Vec<Place>>) -> Option<&Step> {
+    pub(crate) fn loses_source(&self, places: &BTreeMap<String, Vec<Place>>) -> Option<&Step> {
         let removed = BTreeSet::from_iter(self.steps.iter().filter_map(|step| step.present));
         self.steps.iter().find(|step| {
             let goes = |place: &Place| match place {
@@ -104,7 +104,7 @@ impl Plan {
     ///
     /// # Errors
     /// A majority of so many holders lacks the room for the changes, or has a trash that could not undo them.
-    pub(super) fn check_room(&self, holders: usize, rooms: &[(NodeId, BucketRoom)]) -> Result<bool, String> {
+    pub(crate) fn check_room(&self, holders: usize, rooms: &[(NodeId, BucketRoom)]) -> Result<bool, String> {
         let holds = |room: [u64; 2], need: [u64; 2]| room[0] >= need[0] && room[1] >= need[1];
         let spoils = |failing: &[&(NodeId, BucketRoom)]| 2 * failing.len() >= holders && !failing.is_empty();
         let names = |failing: &[&(NodeId, BucketRoom)]| {
@@ -138,7 +138,7 @@ impl Plan {
 }
 
 /// Returns whether a client could tell no difference but the time between a content with its labels and a version.
-pub(super) fn is_same(root: &str, labels: &[(String, String)], version: &BucketVersion) -> bool {
+pub(crate) fn is_same(root: &str, labels: &[(String, String)], version: &BucketVersion) -> bool {
     root == version.root && labels == version.labels
 }
 

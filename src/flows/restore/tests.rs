@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 
 use support::chance::Chance;
 
-use super::list::{page_after, rows};
 use super::past::{Evidence, NodeNotes, Place};
 use super::plan::{Plan, Supply};
 use crate::base::buckets::{Life, LogClock, NotedRange, Stamp};
 use crate::base::ids::NodeId;
-use crate::shard::types::buckets::{
-    BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, ShardBuckets,
-};
+use crate::shard::types::buckets::{BucketNote, BucketRoom, BucketVersion, LivePage};
 
 const ERA: Stamp = Stamp { index: 1, time: 10 };
 const LAST: u64 = 60;
@@ -172,25 +169,6 @@ fn a_majority_needs_room_for_the_changes_and_for_their_undoing() {
         assert!(check([roomy, tight, tight]).is_err_and(|why| why.contains(words)), "{words}");
     }
     assert_eq!(check([BucketRoom { for_undoing: None, ..roomy }; 3]), Ok(false));
-}
-
-#[test]
-fn the_pages_of_a_member_have_each_bucket_once_and_the_furthest_manifest_counts() {
-    let live = Vec::from_iter(
-        (0..5000).map(|number| LiveBucket { name: format!("b{number:04}"), ..LiveBucket::default() }),
-    );
-    let all = ShardBuckets { applied: Some(9), live, ..ShardBuckets::default() };
-    let mut after = Some(String::new());
-    let mut paged = Vec::new();
-    while let Some(name) = after {
-        let page = page_after(vec![all.clone()], &name);
-        paged.extend(page.shards[0].live.clone());
-        after = page.next;
-    }
-    assert_eq!(paged, all.live);
-    let lagging = ShardBuckets { applied: Some(8), ..ShardBuckets::default() };
-    let rows = rows(&BTreeMap::from([(0, BTreeMap::from([(1, all), (2, lagging)]))]));
-    assert_eq!((rows.len(), &rows[0].holders), (5000, &vec![1, 2]));
 }
 
 #[test]
