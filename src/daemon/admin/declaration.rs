@@ -22,12 +22,12 @@ pub trait Route {
     /// Effect of the request, which decides whether a client may repeat it.
     const EFFECT: Effect;
 
-    /// Returns the target and the body of a request, given the text of its `Body`.
-    fn request(text: String) -> (String, Option<String>) {
+    /// Returns the target and the body of a request, given the bytes of its `Body`.
+    fn request(bytes: Vec<u8>) -> (String, Option<Vec<u8>>) {
         match Self::METHOD {
-            Method::Get if text.is_empty() => (Self::PATH.to_owned(), None),
-            Method::Get => (format!("{}?{text}", Self::PATH), None),
-            Method::Post => (Self::PATH.to_owned(), Some(text)),
+            Method::Get if bytes.is_empty() => (Self::PATH.to_owned(), None),
+            Method::Get => (format!("{}?{}", Self::PATH, String::from_utf8_lossy(&bytes)), None),
+            Method::Post => (Self::PATH.to_owned(), Some(bytes)),
         }
     }
 }
@@ -96,14 +96,14 @@ pub(super) trait Handled: Route + Sized {
     const HANDLER: Handler<Self>;
 }
 
-/// Route without its types. Its functions take the text of the body or of the query.
+/// Route without its types. Its functions take the bytes of the body or of the query.
 pub(super) struct Entry {
     pub(super) method: Method,
     pub(super) path: &'static str,
     pub(super) right: Right,
-    pub(super) answer_client: fn(&Call<'_>, &str) -> Result<Answer, Refusal>,
+    pub(super) answer_client: fn(&Call<'_>, &[u8]) -> Result<Answer, Refusal>,
     /// Function that returns `None` if the route is never passed on.
-    pub(super) answer_member: fn(&Local<'_>, &str) -> Option<Result<Answer, Refusal>>,
+    pub(super) answer_member: fn(&Local<'_>, &[u8]) -> Option<Result<Answer, Refusal>>,
 }
 
 impl Entry {
@@ -128,8 +128,8 @@ pub(crate) trait Visitor {
     );
 }
 
-fn answer_client<R: Handled>(call: &Call<'_>, text: &str) -> Result<Answer, Refusal> {
-    let body = R::Body::decode(text)?;
+fn answer_client<R: Handled>(call: &Call<'_>, bytes: &[u8]) -> Result<Answer, Refusal> {
+    let body = R::Body::decode(bytes)?;
     let local = call.local();
     match R::HANDLER {
         Handler::Here(handle) => handle(call, body).map(R::Answer::encode),
@@ -141,20 +141,20 @@ fn answer_client<R: Handled>(call: &Call<'_>, text: &str) -> Result<Answer, Refu
         Handler::AnyHolder(wanted_by, handle) => {
             let wanted = wanted_by(&body);
             let done = handle(&local, body).map(R::Answer::encode);
-            done.or_else(|refusal| elsewhere::ask_holders::<R>(&local, wanted, text, refusal))
+            done.or_else(|refusal| elsewhere::ask_holders::<R>(&local, wanted, bytes, refusal))
         }
         Handler::Chosen(choose, handle) => match choose(call.engine, &body) {
-            Some(member) => elsewhere::ask_member::<R>(call.engine, member, text),
+            Some(member) => elsewhere::ask_member::<R>(call.engine, member, bytes),
             None => handle(&local, body).map(R::Answer::encode),
         },
     }
 }
 
-fn answer_member<R: Handled>(local: &Local<'_>, text: &str) -> Option<Result<Answer, Refusal>> {
+fn answer_member<R: Handled>(local: &Local<'_>, bytes: &[u8]) -> Option<Result<Answer, Refusal>> {
     match R::HANDLER {
         Handler::Here(_) | Handler::OwnCopy(..) => None,
         Handler::AnyHolder(_, handle) | Handler::Chosen(_, handle) => {
-            Some(R::Body::decode(text).and_then(|body| handle(local, body)).map(R::Answer::encode))
+            Some(R::Body::decode(bytes).and_then(|body| handle(local, body)).map(R::Answer::encode))
         }
     }
 }

@@ -71,7 +71,7 @@ pub(super) fn name_holders(engine: &Engine, shard: ShardId, refusal: Refusal) ->
 pub(super) fn ask_holders<R: Route>(
     local: &Local<'_>,
     wanted: Wanted,
-    text: &str,
+    body: &[u8],
     refused_here: Refusal,
 ) -> Result<Answer, Refusal> {
     let Local { engine, views, .. } = local;
@@ -83,7 +83,7 @@ pub(super) fn ask_holders<R: Route>(
     {
         prefer_complete(&cluster, shard, &mut nodes);
     }
-    let request = request_of::<R>(text);
+    let request = request_of::<R>(body);
     // The reason of a node that answers says more than the silence of another one.
     let mut refusal = None;
     let mut silence = None;
@@ -104,15 +104,15 @@ pub(super) fn ask_holders<R: Route>(
 }
 
 /// Passes a request on to one member.
-pub(super) fn ask_member<R: Route>(engine: &Engine, node: NodeId, text: &str) -> Result<Answer, Refusal> {
-    let reply = engine.admin().read_at(node, request_of::<R>(text), CHANGE_TIME).wait();
+pub(super) fn ask_member<R: Route>(engine: &Engine, node: NodeId, body: &[u8]) -> Result<Answer, Refusal> {
+    let reply = engine.admin().read_at(node, request_of::<R>(body), CHANGE_TIME).wait();
     let bytes = reply.map_err(|error| unavailable(error).context(format!("node {node} does not answer")))?;
     answer_of(bytes).map(relayed::<R>)
 }
 
-fn request_of<R: Route>(text: &str) -> Vec<u8> {
-    let (target, body) = R::request(text.to_owned());
-    passed_on(&target, body.unwrap_or_default())
+fn request_of<R: Route>(body: &[u8]) -> Vec<u8> {
+    let (target, body) = R::request(body.to_vec());
+    passed_on(&target, String::from_utf8_lossy(&body.unwrap_or_default()).into_owned())
 }
 
 /// Returns the answer of a member as it is. That member may have another version, with other fields.
@@ -210,7 +210,7 @@ fn answer_member(local: &Local<'_>, passed: &PassedOn) -> Result<Answer, Refusal
         _ => {
             let text = if query.is_empty() { body } else { query };
             let mut routes = TABLE.iter().filter(|route| route.path == path);
-            let answer = routes.find_map(|route| (route.answer_member)(local, text));
+            let answer = routes.find_map(|route| (route.answer_member)(local, text.as_bytes()));
             answer.unwrap_or_else(|| Err(not_found(format!("{path} is not passed on between members"))))
         }
     }

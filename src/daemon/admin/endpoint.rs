@@ -89,14 +89,14 @@ impl Shared {
     }
 
     fn call(&self, route: &Entry, request: &mut Request) -> Result<Answer, Refusal> {
-        let text = match route.method {
-            Method::Get => split_target(request.target()).1.to_owned(),
+        let bytes = match route.method {
+            Method::Get => split_target(request.target()).1.into(),
             Method::Post => request.body()?,
         };
         let Self { engine, access, views, gatherer } = self;
         (route.answer_client)(
             &Call { engine, access, gatherer, views, is_private: request.is_private() },
-            &text,
+            &bytes,
         )
     }
 }

@@ -4,17 +4,20 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
 use super::tails::TailHead;
-use crate::daemon::http::{Answer, Refusal, json, parse};
+use crate::daemon::http::{Answer, Refusal, invalid, json};
 use crate::daemon::metrics;
 use crate::daemon::page::PAGE_TYPE;
 
 /// Format of the body of a `POST`, or of the query of a `GET`.
 pub trait BodyFormat: Sized {
-    /// Returns the text that a client sends.
-    fn encode(&self) -> Result<String, serde_json::Error>;
+    /// Value of the header `Content-Type`.
+    const MEDIA_TYPE: &'static str = Answer::JSON;
 
-    /// Reads the text that a client has sent.
-    fn decode(text: &str) -> Result<Self, Refusal>;
+    /// Returns the bytes that a client sends.
+    fn encode(&self) -> Result<Vec<u8>, serde_json::Error>;
+
+    /// Reads the bytes that a client has sent.
+    fn decode(bytes: &[u8]) -> Result<Self, Refusal>;
 }
 
 /// Format of an answer.
@@ -30,12 +33,12 @@ pub trait AnswerFormat: Sized {
 }
 
 impl<T: Serialize + DeserializeOwned> BodyFormat for T {
-    fn encode(&self) -> Result<String, serde_json::Error> {
-        serde_json::to_string(self)
+    fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
+        serde_json::to_vec(self)
     }
 
-    fn decode(text: &str) -> Result<Self, Refusal> {
-        parse(text)
+    fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
+        serde_json::from_slice(bytes).map_err(|error| invalid(error.to_string()))
     }
 }
 
@@ -55,11 +58,11 @@ impl<T: Serialize + DeserializeOwned> AnswerFormat for T {
 pub struct NoBody;
 
 impl BodyFormat for NoBody {
-    fn encode(&self) -> Result<String, serde_json::Error> {
-        Ok(String::new())
+    fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
+        Ok(Vec::new())
     }
 
-    fn decode(_: &str) -> Result<Self, Refusal> {
+    fn decode(_: &[u8]) -> Result<Self, Refusal> {
         Ok(Self)
     }
 }

@@ -30,15 +30,16 @@ pub struct SegmentsQuery {
 }
 
 impl BodyFormat for SegmentsQuery {
-    fn encode(&self) -> Result<String, serde_json::Error> {
+    fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
         let Self { shard, after, limit, stale } = self;
         let after = after.as_ref().map(|path| format!("&after={}", utf8_percent_encode(path, ESCAPED)));
         // A node of 0.1.19 refuses this parameter.
         let stale = if *stale { "&stale=true" } else { "" };
-        Ok(format!("shard={shard}&limit={limit}{}{stale}", after.unwrap_or_default()))
+        Ok(format!("shard={shard}&limit={limit}{}{stale}", after.unwrap_or_default()).into_bytes())
     }
 
-    fn decode(text: &str) -> Result<Self, Refusal> {
+    fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
+        let text = String::from_utf8_lossy(bytes);
         let mut query = Self { shard: 0, after: None, limit: 1000, stale: false };
         for (key, value) in text.split('&').filter_map(|pair| pair.split_once('=')) {
             let no_number = |_| invalid(format!("{key} must be a number"));
@@ -72,13 +73,13 @@ mod tests {
     fn a_query_arrives_as_it_was_sent_and_a_wrong_one_is_refused() {
         let query = SegmentsQuery { shard: 7, after: Some("a b/ü&+=%".to_owned()), limit: 3, stale: false };
         let text = query.encode().expect("plain values");
-        assert_eq!(text, "shard=7&limit=3&after=a%20b/%C3%BC%26%2B%3D%25");
+        assert_eq!(text, b"shard=7&limit=3&after=a%20b/%C3%BC%26%2B%3D%25");
         assert_eq!(SegmentsQuery::decode(&text).ok(), Some(query));
         let usual = SegmentsQuery { shard: 0, after: Some("a+b".to_owned()), limit: 1000, stale: true };
-        assert_eq!(SegmentsQuery::decode("after=a+b&stale=true").ok(), Some(usual));
+        assert_eq!(SegmentsQuery::decode(b"after=a+b&stale=true").ok(), Some(usual));
         for wrong in ["after=%ff", "shard=-1", "limit=many", "stale=1", "other=1"] {
             assert_eq!(
-                SegmentsQuery::decode(wrong).err().map(|refusal| refusal.status),
+                SegmentsQuery::decode(wrong.as_bytes()).err().map(|refusal| refusal.status),
                 Some(400),
                 "{wrong}"
             );

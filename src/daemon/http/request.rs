@@ -52,12 +52,12 @@ impl Request {
     }
 
     /// Reads the body on the handler's thread. The time limit of the request began with the connection.
-    pub fn body(&mut self) -> Result<String, Refusal> {
+    pub fn body(&mut self) -> Result<Vec<u8>, Refusal> {
         let bytes = Handle::current().block_on(self.receive())?;
         if !self.permit.enter(Phase::Answering) {
             return Err(Refusal::new(503, "the connection was ended for another"));
         }
-        String::from_utf8(bytes).map_err(|error| Refusal::new(400, error.to_string()))
+        Ok(bytes)
     }
 
     /// Returns the method: `GET`, `POST` or another. `HEAD` is answered like `GET`, but without the text.

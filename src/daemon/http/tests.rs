@@ -39,7 +39,7 @@ fn refused(head: &str, code: u16) {
 #[test]
 fn a_request_may_come_in_pieces_and_its_client_may_end_its_direction() {
     let serve = |request: &mut Request| {
-        let body = request.body().expect("it comes");
+        let body = String::from_utf8(request.body().expect("it comes")).expect("text");
         let token = request.authorization().unwrap_or_default();
         Answer::json(200, format!("{} {} {token} {body}", request.method(), request.target()))
     };
@@ -126,7 +126,7 @@ fn a_name_that_the_operator_allows_is_a_host_and_a_target_may_have_its_own() {
 }
 
 fn echo(request: &mut Request) -> Answer {
-    request.body().map_or_else(Answer::refusal, |body| Answer::json(200, body))
+    request.body().map_or_else(Answer::refusal, Answer::content)
 }
 
 fn serving(address: SocketAddr) -> Server {

@@ -59,7 +59,8 @@ const FROZEN_TIME: Duration = Duration::from_secs(1);
 struct Request {
     /// Path and query.
     target: String,
-    body: Option<String>,
+    body: Option<Vec<u8>>,
+    media_type: &'static str,
     /// Right of its token.
     right: TokenRight,
     is_change: bool,
@@ -272,7 +273,7 @@ impl Endpoint {
     /// Sends a request, and returns its answer.
     fn exchange(&self, request: &Request, token: Option<String>) -> Result<Reply, RequestError> {
         let frozen = || self.frozen.lock();
-        let Request { target, body, is_change, .. } = request.clone();
+        let Request { target, body, media_type, is_change, .. } = request.clone();
         let doubt = if is_change { "; a change that was sent may still happen" } else { "" };
         let given_up = |why: String| RequestError { is_given_up: true, ..self.failed(why) };
         let silent = || {
@@ -293,8 +294,8 @@ impl Endpoint {
                 None => asking.request(Agent::get, &target, token.as_deref()).call(),
                 Some(body) => asking
                     .request(Agent::post, &target, token.as_deref())
-                    .content_type("application/json")
-                    .send(body.as_bytes()),
+                    .content_type(media_type)
+                    .send(&body[..]),
             }?;
             // A buffer that grows would be copied, and would get new pages from the kernel each time.
             let announced = answer.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX);
@@ -339,7 +340,13 @@ impl Endpoint {
     fn content<R: Route>(&self, body: &R::Body) -> Result<Vec<u8>, RequestError> {
         let (target, body) = R::request(body.encode().map_err(|error| self.failed(error))?);
         let right = if R::RIGHT == Right::Full { TokenRight::Change } else { TokenRight::Read };
-        match self.ask(&Request { target, body, right, is_change: R::EFFECT != Effect::Question })? {
+        match self.ask(&Request {
+            target,
+            body,
+            media_type: R::Body::MEDIA_TYPE,
+            right,
+            is_change: R::EFFECT != Effect::Question,
+        })? {
             Reply { status: 200, content, .. } => Ok(content),
             Reply { status, content, .. } => {
                 let refusal = daemon::Refusal::decode(status, &content)
