@@ -9,7 +9,7 @@
 //! | `backup` | makes backups as plain files, and restores them (D35) |
 //! | `restore` | brings objects back, from a backup, from the trash or from the past of a bucket (D46) |
 //! | `undelete` | lists the trashes of the members, and restores from them (D34) |
-//! | `migrate` | has what these jobs need only for the stored data of early releases |
+//! | `migrate` | has what these jobs need only for the stored data and the commands of earlier releases |
 
 #[cfg(feature = "backup")]
 pub(crate) mod backup;
@@ -17,9 +17,8 @@ pub(crate) mod cut_format;
 #[cfg(feature = "server")]
 pub(crate) mod cuts;
 pub(crate) mod directory;
-mod migrate;
+pub(crate) mod migrate;
 #[cfg(feature = "pull")]
 pub(crate) mod pull;
-#[cfg(feature = "server")]
 pub(crate) mod restore;
 pub(crate) mod undelete;

@@ -99,6 +99,15 @@ pub mod landing {
     pub use crate::store::blocking::tree_copy::{CopiedTree, TreeCopy, TreeCopyError, TreeEntry, TreeSource};
 }
 
+/// Transfers of a backup's objects.
+#[cfg(feature = "backup")]
+pub mod restore {
+    pub use crate::flows::restore::{
+        ObjectOutcome, ObjectPiece, ObjectResult, ObjectsAnswer, ObjectsRequest, SavedObject, StopKind,
+        Transfer, TransferStop, restore_objects,
+    };
+}
+
 /// Access keys of the cluster.
 pub mod keys {
     pub use crate::handles::keys::ClusterKeys;

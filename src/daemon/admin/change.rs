@@ -5,12 +5,14 @@ use serde::{Deserialize, Serialize};
 use crate::base::ids::{Nanos, ShardId};
 use crate::daemon::http::{Empty, Refusal, conflict, declined, invalid, not_found, unavailable};
 use crate::daemon::watch;
+use crate::flows::migrate::put_staged;
 use crate::handles::engine::Engine;
 use crate::handles::restore::RestoredFiles;
 use crate::handles::shard::Shard;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment};
 use crate::shard::types::lookup::SegmentFilter;
 use crate::store::segment::Attributes;
+use crate::uring::block_on;
 
 /// Batch of changes, as the command line sends it.
 #[derive(Serialize, Deserialize, Debug)]
@@ -175,8 +177,9 @@ pub(super) fn shard_for(engine: &Engine, shard: u32, is_impatient: bool) -> Resu
 /// Puts the objects of a restore, and waits until a majority has all of its files.
 pub(super) fn restored(engine: &Engine, files: &RestoredFiles) -> Result<Empty, Refusal> {
     let shard = engine.shard(ShardId(files.shard)).map_err(conflict)?;
-    let paths = Vec::from_iter(files.objects.iter().map(|object| object.path.as_str()));
-    shard.finish_restore(files).map(|()| Empty {}).map_err(|error| refusal(error, &paths))
+    let put = block_on(put_staged(&shard, &files.objects));
+    let reached = put.and_then(|()| shard.wait_for_majority(files.registered.clone()).wait());
+    reached.map(|()| Empty {}).map_err(|error| refusal(error, &[]))
 }
 
 /// Returns the refusal of a batch with these paths. One about a path says where the node has looked.

@@ -22,10 +22,12 @@ use crate::daemon::http::{Answer, Refusal, invalid, json, not_found, parse, unav
 use crate::daemon::overview::{Figures, PendingFigures};
 use crate::daemon::passing::{PassedOn, answer_of, encoded, passed_on};
 use crate::daemon::{buckets, keys};
+use crate::flows::restore;
 use crate::handles::engine::Engine;
 use crate::handles::router::RouteError;
 use crate::shard::types::duties::{ClusterReport, EngineRequest};
 use crate::shard::types::reply::NoAnswer;
+use crate::uring::block_on;
 
 /// Targets of the requests that only members send. The first one gets `Figures`, and not the whole status.
 const FIGURES: &str = "/v1/status";
@@ -189,6 +191,9 @@ fn serve_until_stopped(engine: &Engine, views: &Views, signal: &JobSignal) {
 }
 
 fn answer(engine: &Engine, views: &Views, request: EngineRequest) {
+    if let Some(answer) = block_on(restore::answer_member(engine, &request.bytes)) {
+        return request.answer(answer);
+    }
     let passed = serde_json::from_slice(&request.bytes).map_err(|error| invalid(error.to_string()));
     let local = Local { engine, views, is_passed_on: true };
     request.answer(encoded(passed.and_then(|passed| answer_member(&local, &passed))));

@@ -7,6 +7,7 @@ use super::tails::TailHead;
 use crate::daemon::http::{Answer, Refusal, invalid, json};
 use crate::daemon::metrics;
 use crate::daemon::page::PAGE_TYPE;
+use crate::flows::restore::ObjectsRequest;
 
 /// Format of the body of a `POST`, or of the query of a `GET`.
 pub trait BodyFormat: Sized {
@@ -64,6 +65,21 @@ impl BodyFormat for NoBody {
 
     fn decode(_: &[u8]) -> Result<Self, Refusal> {
         Ok(Self)
+    }
+}
+
+/// Request of a transfer of objects: one line of JSON, and then the bytes of its pieces.
+pub struct ObjectsBody(pub ObjectsRequest);
+
+impl BodyFormat for ObjectsBody {
+    const MEDIA_TYPE: &'static str = Answer::BYTES;
+
+    fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
+        Ok(self.0.to_bytes())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
+        ObjectsRequest::from_bytes(bytes).map(Self).map_err(|error| invalid(error.to_string()))
     }
 }
 

@@ -9,12 +9,15 @@ use serde_json::{Value, json};
 use support::page::{generated, paragraphs};
 
 use super::reference_tables::{PROBLEM_KIND, Tables, link, prose};
-use super::routes::{self, Bytes, Html, Method, MetricsText, NoBody, Right, Route, TailPiece, Visitor};
+use super::routes::{
+    self, Bytes, Html, Method, MetricsText, NoBody, ObjectsBody, Right, Route, TailPiece, Visitor,
+};
 use super::tails::TailHead;
 use crate::base::problems::{Problem, ProblemKind, Severity};
 use crate::daemon::http::{Empty, ErrorBody};
 use crate::flows::backup::{BackupCheck, BackupList, BackupReport, RestoreReport};
 use crate::flows::pull::report::PullOutcome;
+use crate::flows::restore::ObjectsRequest;
 use crate::node::host::doctor::HostCheck;
 use crate::s3::figures::UploadStatus;
 use crate::shard::types::copies::CopyReport;
@@ -41,6 +44,7 @@ macro_rules! schemas {
 }
 
 schemas!(NoBody => Empty, Bytes => Empty, Html => Empty, MetricsText => Empty, TailPiece => TailHead);
+schemas!(ObjectsBody => ObjectsRequest);
 
 /// Route as the page shows it.
 struct Shown {

@@ -8,7 +8,9 @@ pub(crate) use super::declaration::Visitor;
 pub use super::declaration::{Effect, Method, Right, Route};
 use super::declaration::{Entry, Handled, Handler, declare};
 use super::elsewhere::Wanted;
-pub use super::formats::{AnswerFormat, BodyFormat, Bytes, Html, MetricsText, NoBody, TailPiece};
+pub use super::formats::{
+    AnswerFormat, BodyFormat, Bytes, Html, MetricsText, NoBody, ObjectsBody, TailPiece,
+};
 use super::{
     access, backups, change, content, duties, elsewhere, health, members, placement, recovery, segments,
     status, tails, trash, views,
@@ -19,6 +21,7 @@ use crate::daemon::http::Empty;
 use crate::daemon::page::PAGE;
 use crate::daemon::recent::LogReport;
 use crate::daemon::{buckets, keys, overview, watch};
+use crate::flows::restore::{ObjectsAnswer, restore_objects};
 use crate::handles::restore::RestoredFiles;
 use crate::shard::types::duties::ClusterReport;
 use crate::shard::types::health::ScrubReport;
@@ -26,6 +29,7 @@ use crate::shard::types::placement::PlacementReport;
 use crate::shard::types::recovery::ShardRecovery;
 use crate::shard::types::trash::{TrashListing, TrashRestored};
 use crate::store::segment::TrashStatus;
+use crate::uring::block_on;
 
 declare! {
     /// Returns the [status page](status.md#the-status-page).
@@ -182,8 +186,14 @@ declare! {
     RestoreTail: Post "/v1/tail-restore", tails::TailRestoreBody => tails::TailRestoreReport, Full, Repeatable,
         AnyHolder(|body| Wanted::shard(body.shard), |local, body| tails::restore(local, &body));
 
-    /// Ends a step of `backup restore`: puts the staged objects, and answers when a majority has them and the
-    /// registered files.
+    /// Takes one request of a transfer, by which `backup restore` puts objects. The node passes it on to a writer of
+    /// the shard. The body is one line of JSON, followed by the bytes of its pieces. A transfer ends after about a
+    /// minute without a request.
+    RestoreObjects: Post "/v1/restore-objects", ObjectsBody => ObjectsAnswer, Full, Repeatable,
+        Here(|call, body| Ok(block_on(restore_objects(call.engine, &body.0))));
+
+    /// Ends a step of `backup restore`: answers when a majority has the registered files. It first puts the objects
+    /// that the command of 0.1.19 has staged.
     Restored: Post "/v1/restored", RestoredFiles => Empty, Full, Repeatable,
         Here(|call, body| change::restored(call.engine, &body));
 

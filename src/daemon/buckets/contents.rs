@@ -8,20 +8,23 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::job::Job;
-use super::members::{self, PIECE_BYTES, Question, ask_for_bytes, segment_id};
+use super::apply::stop_for;
+use super::job::RestoreJob;
+use super::members::{self, PIECE_BYTES, Question, ask_for_bytes};
 use super::messages::{FedPiece, Phase, Stop, WantedPiece};
 use crate::base::ids::{NodeId, ShardId};
 use crate::flows::restore::past::Place;
+use crate::flows::restore::{Incoming, Payload, segment_id};
 use crate::flows::undelete::TrashSource;
 use crate::handles::engine::Engine;
+use crate::handles::shard::Shard;
 use crate::shard::types::buckets::BucketVersion;
-use crate::store::blocking::digests::RootHasher;
+use crate::uring::block_on;
 
 /// Time for which a content may be on its way to a trash. A reader keeps it from there, and so does a newer version
 /// that has not landed yet.
 const PENDING_TIME: Duration = Duration::from_secs(30);
-const PENDING_PAUSE: Duration = Duration::from_millis(200);
+const PENDING_INTERVAL: Duration = Duration::from_millis(200);
 /// Time after which a failed read tells of its node, and not of its content.
 const SILENT_TIME: Duration = Duration::from_secs(1);
 /// Most pieces that the command is asked for at a time.
@@ -31,7 +34,7 @@ const DAMAGED: &str = "the content is damaged";
 /// Source of the contents of one restore.
 pub(super) struct Contents<'a> {
     engine: &'a Engine,
-    pub(super) job: &'a Job,
+    pub(super) job: &'a RestoreJob,
     /// Shard of the source, and the places of each root there. `None` if the command has a backup.
     places: Option<Places>,
     /// Nodes that have not answered. They are asked last.
@@ -54,21 +57,18 @@ enum Way {
 }
 
 impl<'a> Contents<'a> {
-    pub(super) fn new(engine: &'a Engine, job: &'a Job, places: Option<Places>) -> Self {
+    pub(super) fn new(engine: &'a Engine, job: &'a RestoreJob, places: Option<Places>) -> Self {
         Self { engine, job, places, silent: RefCell::default(), has_waited: Cell::default() }
     }
 
-    /// Returns contents of at most one piece each.
+    /// Returns contents of at most one piece each, for puts into a shard.
     pub(super) fn read_small(
         &self,
+        target: &Shard,
         versions: &[&BucketVersion],
-    ) -> Result<Vec<Result<Vec<u8>, String>>, Stop> {
+    ) -> Result<Vec<Result<Payload, String>>, Stop> {
         if self.places.is_some() {
-            let append = |all: &mut Vec<u8>, piece: Vec<u8>| {
-                all.extend(piece);
-                Ok(())
-            };
-            return versions.iter().map(|version| self.read(version, &|| Ok(Vec::new()), &append)).collect();
+            return versions.iter().map(|version| self.read(target, version)).collect();
         }
         let mut contents = Vec::new();
         let mut rest = versions;
@@ -80,26 +80,25 @@ impl<'a> Contents<'a> {
             });
             let (round, later) = rest.split_at(fitting.count().max(1));
             let fed = self.job.fetch(round.iter().map(|version| wanted(version, 0)).collect())?;
-            contents.extend(round.iter().zip(fed).map(|(version, piece)| {
-                let content = decode(piece)?;
-                let mut hasher = RootHasher::default();
-                hasher.update(&content);
-                verify(hasher, version).map(|()| content)
-            }));
+            for (version, piece) in round.iter().zip(fed) {
+                let mut incoming = block_on(Incoming::begin(target, version)).map_err(stop_for)?;
+                contents.push(match decode(piece) {
+                    Ok(piece) => {
+                        block_on(incoming.write(piece)).map(|()| verify(incoming)).map_err(stop_for)?
+                    }
+                    Err(why) => Err(why),
+                });
+            }
             rest = later;
         }
         Ok(contents)
     }
 
-    /// Writes a content into what `begin` returns, from the first place that has it undamaged.
-    pub(super) fn read<T>(
-        &self,
-        version: &BucketVersion,
-        begin: &dyn Fn() -> Result<T, Stop>,
-        write: &impl Fn(&mut T, Vec<u8>) -> Result<(), Stop>,
-    ) -> Read<T> {
+    /// Returns a content for a put into a shard, from the first place that has it undamaged.
+    pub(super) fn read(&self, target: &Shard, version: &BucketVersion) -> Read<Payload> {
+        let begin = || block_on(Incoming::begin(target, version)).map_err(stop_for);
         if version.bytes == 0 {
-            return begin().map(Ok);
+            return begin().map(verify);
         }
         let began = Instant::now();
         loop {
@@ -110,9 +109,8 @@ impl<'a> Contents<'a> {
                     reasons.push(way.explain("it does not answer"));
                     continue;
                 }
-                let mut sink = begin()?;
-                match self.copy(version, way, &mut |piece| write(&mut sink, piece))? {
-                    Ok(()) => return Ok(Ok(sink)),
+                match self.copy(version, way, begin()?)? {
+                    Ok(payload) => return Ok(Ok(payload)),
                     Err(why) => {
                         may_come |= !matches!(way, Way::Command) && why != DAMAGED;
                         reasons.push(way.explain(&why));
@@ -130,7 +128,7 @@ impl<'a> Contents<'a> {
                     Err(Stop(Phase::Unavailable, why))
                 };
             }
-            thread::sleep(PENDING_PAUSE);
+            thread::sleep(PENDING_INTERVAL);
         }
     }
 
@@ -156,13 +154,7 @@ impl<'a> Contents<'a> {
         way.node().is_some_and(|node| self.silent.borrow().contains(&node))
     }
 
-    fn copy(
-        &self,
-        version: &BucketVersion,
-        way: Way,
-        write: &mut dyn FnMut(Vec<u8>) -> Result<(), Stop>,
-    ) -> Read<()> {
-        let mut hasher = RootHasher::default();
+    fn copy(&self, version: &BucketVersion, way: Way, mut incoming: Incoming) -> Read<Payload> {
         let mut offset = 0;
         while offset < version.bytes {
             self.job.proceed()?;
@@ -176,13 +168,12 @@ impl<'a> Contents<'a> {
                 }
             };
             offset += piece.len() as u64;
-            hasher.update(&piece);
             if version.bytes > PIECE_BYTES {
                 self.job.note(|progress| progress.moving_bytes = offset);
             }
-            write(piece)?;
+            block_on(incoming.write(piece)).map_err(stop_for)?;
         }
-        Ok(verify(hasher, version))
+        Ok(verify(incoming))
     }
 
     fn piece(&self, version: &BucketVersion, way: Way, offset: u64) -> Read<Vec<u8>> {
@@ -235,6 +226,6 @@ fn decode(piece: FedPiece) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-fn verify(hasher: RootHasher, version: &BucketVersion) -> Result<(), String> {
-    if hasher.finish().to_string() == version.root { Ok(()) } else { Err(DAMAGED.to_owned()) }
+fn verify(incoming: Incoming) -> Result<Payload, String> {
+    incoming.finish().ok_or_else(|| DAMAGED.to_owned())
 }

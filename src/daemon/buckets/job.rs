@@ -1,8 +1,7 @@
-//! Restores that run on this node. Each has a thread, and works only while its command asks for the progress.
+//! Restores that run on this node. Each is a job, and works only while its command polls the progress.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -11,9 +10,13 @@ use super::members::{self, Question, ask, writer_of};
 use super::messages::{FedPiece, Order, Phase, RestoreProgress, RestoreStep, Stop, WantedPiece};
 use super::restore;
 use crate::base::ids::NodeId;
+use crate::base::job::Job;
 use crate::daemon::http::{Refusal, conflict, invalid, unavailable};
 use crate::handles::engine::Engine;
+use crate::node::state::request::{Request, read_core};
 use crate::shard::types::buckets::BucketVersion;
+use crate::shard::types::reply::{NODE_STOPPED, NoAnswer};
+use crate::uring::MailSender;
 
 /// Restores that a node works on at a time. Each has its plan in memory.
 const RUNNING_MAX: usize = 8;
@@ -23,13 +26,20 @@ const NEWS_TIME: Duration = Duration::from_millis(500);
 const PAUSES_AFTER: Duration = Duration::from_secs(3);
 const ENDS_AFTER: Duration = Duration::from_mins(10);
 
-static JOBS: Mutex<BTreeMap<String, Arc<Job>>> = Mutex::new(BTreeMap::new());
+/// Restores of one node by their names, each with its thread.
+#[derive(Default)]
+struct Restores(Mutex<BTreeMap<String, (Arc<RestoreJob>, Job)>>);
+
+/// Guard that ends a restore whose thread panics, so that its command and its successor do not wait for it.
+struct EndOnPanic<'a>(&'a RestoreJob);
 
 /// Restore as its thread and the requests of its command share it.
-pub(super) struct Job {
+pub(super) struct RestoreJob {
     pub(super) order: Order,
     shared: Mutex<Shared>,
     changed: Condvar,
+    /// Mailbox that tells whether the node still runs. An `Engine` would keep the node running.
+    core: MailSender<Request>,
 }
 
 struct Shared {
@@ -92,17 +102,19 @@ pub(super) fn step_here(engine: &Engine, step: &RestoreStep) -> Result<RestorePr
     Ok(shared.progress.clone())
 }
 
-fn find_or_begin(engine: &Engine, step: &RestoreStep) -> Result<Arc<Job>, Refusal> {
-    let mut jobs = JOBS.lock();
-    jobs.retain(|_, job| !job.is_over());
-    if let Some(job) = jobs.get(&step.job) {
+fn find_or_begin(engine: &Engine, step: &RestoreStep) -> Result<Arc<RestoreJob>, Refusal> {
+    let restores = engine.local::<Restores>();
+    let mut jobs = restores.0.lock();
+    jobs.retain(|_, (job, _)| !job.is_over());
+    if let Some((job, _)) = jobs.get(&step.job) {
         return Ok(Arc::clone(job));
     }
     let node = engine.config().node;
     let unknown =
         || conflict(format!("node {node} has ended the restore, as by a restart; run the command again"));
     let order = step.order.clone().ok_or_else(unknown)?;
-    let running = Vec::from_iter(jobs.values().filter(|job| !job.lock().progress.has_ended()));
+    let running =
+        Vec::from_iter(jobs.values().map(|(job, _)| job).filter(|job| !job.lock().progress.has_ended()));
     let (earlier, others): (Vec<_>, Vec<_>) =
         running.into_iter().cloned().partition(|job| job.order.target() == order.target());
     if others.len() >= RUNNING_MAX {
@@ -124,22 +136,20 @@ fn find_or_begin(engine: &Engine, step: &RestoreStep) -> Result<Arc<Job>, Refusa
         cancelled: None,
         fed: None,
     };
-    let job = Arc::new(Job { order, shared: Mutex::new(shared), changed: Condvar::new() });
+    let core = engine.first_core().clone();
+    let job = Arc::new(RestoreJob { order, shared: Mutex::new(shared), changed: Condvar::new(), core });
     let own = Arc::clone(&job);
     let engine = engine.clone();
-    let work = move || {
+    let thread = Job::spawn("ringway-restore", move |_| {
+        let _guard = EndOnPanic(&own);
         earlier.iter().for_each(|job| job.replace());
-        let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| restore::run(&engine, &own)));
-        own.end(ended.unwrap_or_else(|_| {
-            Err(Stop(Phase::Failed, "the restore has met a bug; see the log".to_owned()))
-        }));
-    };
-    Builder::new().name("ringway-restore".to_owned()).spawn(work).map_err(unavailable)?;
-    jobs.insert(step.job.clone(), Arc::clone(&job));
+        own.end(restore::run(&engine, &own));
+    });
+    jobs.insert(step.job.clone(), (Arc::clone(&job), thread.map_err(unavailable)?));
     Ok(job)
 }
 
-impl Job {
+impl RestoreJob {
     /// Changes the progress.
     pub(super) fn note<T>(&self, change: impl FnOnce(&mut RestoreProgress) -> T) -> T {
         let changed = change(&mut self.lock().progress);
@@ -172,17 +182,22 @@ impl Job {
         self.wait(|shared| shared.fed.take())
     }
 
-    fn wait<T>(&self, mut look: impl FnMut(&mut Shared) -> Option<T>) -> Result<T, Stop> {
+    fn wait<T>(&self, mut poll: impl FnMut(&mut Shared) -> Option<T>) -> Result<T, Stop> {
         let mut shared = self.lock();
         loop {
             let gone =
                 (shared.asked_at.elapsed() > ENDS_AFTER).then_some("the command was silent for ten minutes");
             if let Some(why) = shared.cancelled.or(gone) {
                 return Err(Stop(Phase::Failed, why.to_owned()));
-            } else if let Some(found) = look(&mut shared) {
+            } else if let Some(found) = poll(&mut shared) {
                 return Ok(found);
             }
-            self.changed.wait_for(&mut shared, PAUSES_AFTER);
+            let has_stopped = || read_core(&self.core, |_| ()).wait() == Err(NoAnswer::Stopped);
+            if self.changed.wait_for(&mut shared, PAUSES_AFTER).timed_out()
+                && MutexGuard::unlocked(&mut shared, has_stopped)
+            {
+                shared.cancelled = Some(NODE_STOPPED);
+            }
         }
     }
 
@@ -213,5 +228,13 @@ impl Job {
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock()
+    }
+}
+
+impl Drop for EndOnPanic<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.end(Err(Stop(Phase::Failed, "the restore has met a bug; see the log".to_owned())));
+        }
     }
 }

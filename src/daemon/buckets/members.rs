@@ -6,18 +6,17 @@ use serde::{Deserialize, Serialize};
 use super::change::{self, BucketChange};
 use super::messages::RestoreStep;
 use super::{job, list};
-use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId, UnixNanos};
+use crate::base::ids::{Nanos, NodeId, ShardId, UnixNanos};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Answer, Refusal, conflict, invalid, not_found, parse, unavailable};
 use crate::daemon::passing::{answer_of, passed_on};
+use crate::flows::restore::{self, segment_id};
 use crate::handles::buckets::{LocalBuckets, live_versions};
 use crate::handles::engine::Engine;
 use crate::handles::repeat::repeat;
-use crate::handles::router::{Route, Router, Strategy};
 use crate::handles::shard::Shard;
 use crate::s3::{self, place_of};
 use crate::shard::types::error::LocateError;
-use crate::state::cluster::Capability;
 use crate::uring::block_on;
 
 /// Target under which these questions travel. No admin endpoint has it.
@@ -68,13 +67,8 @@ pub(crate) fn answer_member(engine: &Engine, body: &str) -> Result<Answer, Refus
 
 /// Returns the node that takes the changes of a shard now.
 pub(crate) fn writer_of(engine: &Engine, shard: ShardId) -> Result<NodeId, Refusal> {
-    match block_on(Router::new(engine, Strategy::MostCurrent).for_shard(shard).route(Capability::Ingest)) {
-        Ok(Route::There { node, .. }) => Ok(node),
-        Ok(_) => Ok(engine.config().node),
-        // A shard goes on while the cluster's own group has no majority.
-        Err(_) if is_open(engine, shard) => Ok(engine.config().node),
-        Err(why) => Err(unavailable(why).context(format!("shard {shard}"))),
-    }
+    block_on(restore::writer_of(engine, shard))
+        .map_err(|why| unavailable(why).context(format!("shard {shard}")))
 }
 
 /// Returns the shard of a bucket. With `creates`, the first bucket of a cluster fixes the shards for all.
@@ -146,10 +140,6 @@ pub(super) fn ask_each<T: DeserializeOwned>(
 ) -> Vec<(NodeId, Result<T, Refusal>)> {
     let pending = Vec::from_iter(nodes.iter().map(|node| (*node, send(engine, *node, question))));
     pending.into_iter().map(|(node, wait)| (node, wait().and_then(|bytes| decode(node, &bytes)))).collect()
-}
-
-pub(super) fn segment_id(id: (u64, u32)) -> SegmentId {
-    SegmentId { index: LogIndex(id.0), ordinal: id.1 }
 }
 
 fn is_open(engine: &Engine, shard: ShardId) -> bool {

@@ -7,7 +7,7 @@
 //! 1. `job` has the restores of this node, and `messages` what they exchange with the command.
 //! 2. `restore` is the course of one. `gather` asks all members for the versions and the notes of the bucket.
 //! 3. `flows::restore` derives the state at one place of the log from those, and the changes that lead there.
-//! 4. `apply` commits the changes, with the bytes that `contents` reads and verifies.
+//! 4. `apply` feeds the changes to the writer of that module, with the bytes that `contents` reads.
 
 mod apply;
 mod change;

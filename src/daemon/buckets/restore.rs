@@ -5,16 +5,17 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::apply::{Writer, stop_for};
+use super::apply::{stop_for, write_batch};
 use super::change::{commit, find, make};
 use super::contents::Contents;
 use super::gather;
-use super::job::Job;
+use super::job::RestoreJob;
 use super::members::{self, Question, ask_each};
 use super::messages::{Order, Phase, Stop, time_of};
 use crate::base::buckets::BUCKET_RESTORES;
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::daemon::clock::since_epoch;
+use crate::flows::restore::Writer;
 use crate::flows::restore::past::{PastState, Place};
 use crate::flows::restore::plan::{Plan, Supply};
 use crate::handles::engine::Engine;
@@ -23,6 +24,7 @@ use crate::handles::shard::Shard;
 use crate::s3::{key_of, record_of};
 use crate::shard::types::batch::Batch;
 use crate::shard::types::buckets::{BucketRoom, BucketVersion, LivePage};
+use crate::shard::types::condition::Condition;
 use crate::shard::types::error::LocateError;
 use crate::uring::block_on;
 
@@ -51,7 +53,7 @@ struct Begun {
 
 struct Restore<'a> {
     engine: &'a Engine,
-    job: &'a Job,
+    job: &'a RestoreJob,
     order: &'a Order,
     source: ShardId,
     target: Shard,
@@ -68,7 +70,7 @@ struct Wanted {
     begun: Begun,
 }
 
-pub(super) fn run(engine: &Engine, job: &Job) -> Result<(), Stop> {
+pub(super) fn run(engine: &Engine, job: &RestoreJob) -> Result<(), Stop> {
     let order = &job.order;
     let source = members::shard_of(engine, &order.bucket, false)?;
     let target =
@@ -328,7 +330,9 @@ impl Restore<'_> {
             "a restore begins"
         );
         let places = begun.backup.is_none().then_some((self.source, places));
-        let writer = Writer { shard: &shard, contents: Contents::new(self.engine, self.job, places), record };
+        let contents = Contents::new(self.engine, self.job, places);
+        // A bucket that is deleted meanwhile gets no further key, even if it is made again.
+        let mut writer = Writer::new(shard.clone(), Some(Condition::segment(record_of(bucket), record)));
         let mut held_at = Instant::now();
         let mut rest = &plan.steps[..];
         while !rest.is_empty() {
@@ -336,7 +340,7 @@ impl Restore<'_> {
                 self.hold(HOLD_SECONDS);
                 held_at = Instant::now();
             }
-            rest = writer.write_some(rest)?;
+            rest = write_batch(&mut writer, &contents, rest)?;
         }
         let failed = self.job.note(|progress| progress.failed);
         tracing::info!(bucket, failed, "a restore has ended");

@@ -7,7 +7,7 @@
 //! - [`rules`] decides which backups go, and is pure. [`prune`] removes them.
 //! - [`restore`] fills a plain directory, or the shards of a [`target`]. There [`reopen`] lets files grow again.
 //! - [`bucket`] finds one bucket in the backups, for `ringway bucket restore`.
-//! - [`placing`] writes the files of a restore in groups.
+//! - [`placing`] writes the files of a restore in groups, and [`objects`] sends its objects to their shards.
 //! - [`settings`] are the cluster's layout, leases and pins, which a backup records and a restore compares.
 //! - [`latest`] is a node's record of the last complete backup, for its metrics.
 //! - [`claims`] replaces file locks where a file system has none.
@@ -24,6 +24,7 @@ mod error;
 mod files;
 mod growing;
 mod latest;
+mod objects;
 mod placing;
 mod prune;
 mod regroup;

@@ -11,10 +11,8 @@ use super::document::Entry;
 use super::error::BackupError;
 use super::report::GapKind;
 use super::restore::Restore;
-use super::unfold::Stored;
 use crate::store::blocking::host_disk::group_files_max;
 use crate::store::blocking::placer::{FilePlacer, Incoming, PlaceError, Placed, Wanted};
-use crate::store::blocking::staging::Staged;
 use crate::store::segment::Attributes;
 
 /// Size up to which a file is small. Small files get their names before the large ones are written.
@@ -40,28 +38,6 @@ impl Restore<'_> {
         to: Destination<'_>,
         entries: &[&'e Entry],
     ) -> Result<Vec<(&'e Entry, Placed)>, BackupError> {
-        self.write(to, entries, |files| placer.place_group(files))
-    }
-
-    /// Stages the contents of entries. Returns those that are staged, and notes the others.
-    pub(super) fn stage<'e>(
-        &mut self,
-        placer: &mut FilePlacer,
-        to: Destination<'_>,
-        entries: &[&'e Entry],
-    ) -> Result<Vec<(&'e Entry, Staged)>, BackupError> {
-        self.write(to, entries, |files| {
-            placer.stage_group(Vec::from_iter(files.into_iter().map(|file| (file.wanted, file.content))))
-        })
-    }
-
-    /// Has the contents of entries written, group by group. Returns the written ones, and notes the others.
-    fn write<'e, T>(
-        &mut self,
-        to: Destination<'_>,
-        entries: &[&'e Entry],
-        mut write: impl FnMut(Vec<Incoming<Stored<'_>>>) -> Vec<Result<T, PlaceError>>,
-    ) -> Result<Vec<(&'e Entry, T)>, BackupError> {
         let backups = self.backups;
         let mut written = Vec::new();
         for group in groups(entries) {
@@ -81,7 +57,7 @@ impl Restore<'_> {
                 });
                 valid.push(entry);
             }
-            for (entry, result) in valid.into_iter().zip(write(files)) {
+            for (entry, result) in valid.into_iter().zip(placer.place_group(files)) {
                 match result {
                     Ok(done) => written.push((entry, done)),
                     Err(error) => self.fail_to_place(to, entry, error)?,

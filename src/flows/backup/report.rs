@@ -54,7 +54,7 @@ pub struct RestoreReport {
     pub files_present: usize,
     /// Leases, pins and zones that the cluster has otherwise than the backup, each with the command that restores it.
     pub differences: Vec<String>,
-    /// Shards that only other nodes can restore.
+    /// Shards with files that only other nodes can restore.
     pub left: Vec<ShardLeft>,
     /// Shards and files of the backup that were not restored.
     pub failed: Vec<BackupGap>,
@@ -196,7 +196,7 @@ pub struct BackupNote {
     pub why: String,
 }
 
-/// Shard that is not restored yet, because the node does not hold it.
+/// Shard whose files are not restored yet, because the node does not hold it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]

@@ -1,5 +1,6 @@
-//! Restores a backup to a plain directory, or to a running node, which registers the files. A restore goes on past
-//! every file that it cannot bring, never replaces a file, and can be repeated.
+//! Restores a backup to a plain directory, or to a running node. That node registers the files of its shards, and
+//! passes objects on to any shard. A restore goes on past every file that it cannot bring, never replaces a file, and
+//! can be repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
@@ -22,17 +23,16 @@ use crate::base::ids::ShardId;
 use crate::base::problems::{Action, ProblemKind, Tools, advice};
 use crate::flows::backup::claims;
 use crate::flows::cut_format::saved::is_head;
-use crate::handles::restore::{RestoredFiles, RestoredObject};
+use crate::flows::restore::{GROWING, OTHER_CONTENT};
 use crate::shard::types::change::NewSegment;
 use crate::state::manifest::RESERVED_COMPONENT;
 use crate::store::blocking::digests::open_regular;
-use crate::store::blocking::host_disk::{HostDisk, group_files_max};
+use crate::store::blocking::host_disk::HostDisk;
 use crate::store::blocking::landing::have_directory;
 use crate::store::blocking::new_file::replace_flushed;
 use crate::store::blocking::outline::Shape;
 use crate::store::blocking::paths::with_folders;
 use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed};
-use crate::store::blocking::staging::Staged;
 use crate::store::segment::{Attributes, is_cut_file};
 
 /// File with the digests of the restored files.
@@ -129,6 +129,8 @@ impl Backups {
     /// Restores a backup to a running node. The node registers the files, and the other nodes get them from it. A file
     /// that was growing is a growing file again, and durable on a majority. New files and folders get the owner of the
     /// shard's directory.
+    ///
+    /// Objects also reach the shards of other nodes, if these were started from a configuration file.
     ///
     /// # Errors
     /// [`BackupError::PartlyRestored`] names the files and shards that did not come. After any error, a repeated call
@@ -315,35 +317,56 @@ impl<'a> Restore<'a> {
         Ok(sums)
     }
 
-    /// Restores a shard if the node holds it. Otherwise notes it as left, unless another node has restored it.
+    /// Restores a shard. Of one that the node lacks, it brings the objects, and notes the shard as left if other files
+    /// are missing.
     fn shard(
         &mut self,
         target: &dyn RestoreTarget,
         shard: ShardId,
         files: &[&Entry],
     ) -> Result<(), BackupError> {
-        let before = (self.report.files, self.report.bytes, self.report.growing_included.len());
-        let present_before = self.report.files_present;
+        let before = self.report.clone();
         let mut nodes = holders_elsewhere(target, shard)?;
         if nodes.is_none() {
             let Err(error) = self.fill_all(target, shard, files) else { return Ok(()) };
             // The shard may have moved meanwhile.
             nodes = holders_elsewhere(target, shard)?;
             if nodes.is_none() {
-                let BackupError::Node(error) = error else { return Err(error) };
-                let is_refused = matches!(error, NodeError::Refused(_) | NodeError::DiskFull(_));
-                let kind = if is_refused { GapKind::of_refusal(error.kind()) } else { GapKind::Unavailable };
-                self.report.failed.push(BackupGap::new(shard.0, None, kind, error.limited()?));
-                return Ok(());
+                return self.fail_shard(shard, error);
             }
         }
-        (self.report.files, self.report.bytes, _) = before;
-        self.report.growing_included.truncate(before.2);
-        self.report.files_present = present_before;
-        self.present = files.iter().map(|entry| entry.path.clone()).collect();
+        self.report = before;
+        let filled = self.fill_elsewhere(target, shard, nodes.unwrap_or_default(), files);
+        filled.or_else(|error| self.fail_shard(shard, error))
+    }
+
+    /// Notes an error that concerns one shard. Any other one ends the restore.
+    fn fail_shard(&mut self, shard: ShardId, error: BackupError) -> Result<(), BackupError> {
+        let BackupError::Node(error) = error else { return Err(error) };
+        let is_refused = matches!(error, NodeError::Refused(_) | NodeError::DiskFull(_));
+        let kind = if is_refused { GapKind::of_refusal(error.kind()) } else { GapKind::Unavailable };
+        self.report.failed.push(BackupGap::new(shard.0, None, kind, error.limited()?));
+        Ok(())
+    }
+
+    /// Restores the objects of a shard that only these nodes hold. Its other files count if they are there already.
+    fn fill_elsewhere(
+        &mut self,
+        target: &dyn RestoreTarget,
+        shard: ShardId,
+        nodes: Vec<u64>,
+        files: &[&Entry],
+    ) -> Result<(), BackupError> {
         let known = target.registered(shard).or_else(|error| error.limited().map(|_| BTreeMap::new()))?;
-        let mut is_restored = !has_lost(target, shard, &self.present)?;
-        for entry in files {
+        // Only the node of an engine decides what comes into its directory.
+        let has_engine = known.keys().any(|path| is_head(path)) || !target.watchers(shard).is_empty();
+        let is_sent = |entry: &&Entry| is_object(target, entry) && !has_engine;
+        let (objects, mut rest): (Vec<&Entry>, Vec<&Entry>) = files.iter().copied().partition(is_sent);
+        let unsent = self.put_objects(target, shard, &objects)?;
+        rest.extend(unsent.into_iter().flat_map(|unsent| unsent.entries));
+        let paths = rest.iter().map(|entry| entry.path.clone()).collect();
+        let mut is_restored = rest.is_empty() || !has_lost(target, shard, &paths)?;
+        for entry in &rest {
             is_restored = is_restored
                 && match known.get(&entry.path) {
                     Some(root) => *root == entry.root,
@@ -354,8 +377,8 @@ impl<'a> Restore<'a> {
                 };
         }
         match is_restored {
-            true => files.iter().for_each(|entry| self.count(shard.0, entry)),
-            false => self.report.left.push(ShardLeft { shard: shard.0, nodes: nodes.unwrap_or_default() }),
+            true => rest.iter().for_each(|entry| self.count_as(shard.0, entry, true)),
+            false => self.report.left.push(ShardLeft { shard: shard.0, nodes }),
         }
         Ok(())
     }
@@ -406,7 +429,7 @@ impl<'a> Restore<'a> {
         self.fill(target, shard, &known, &heads)
     }
 
-    /// Puts files into the directory of a shard that the node holds, and registers them.
+    /// Puts the objects of a shard that the node holds. Places the other files in its directory, and registers them.
     fn fill(
         &mut self,
         target: &dyn RestoreTarget,
@@ -414,30 +437,29 @@ impl<'a> Restore<'a> {
         known: &BTreeMap<String, String>,
         files: &[&Entry],
     ) -> Result<(), BackupError> {
+        // The file of a listed object may be lost. It returns as any lost file does, so that the object keeps its id.
+        let is_new_object = |entry: &&Entry| is_object(target, entry) && !known.contains_key(&entry.path);
+        let (objects, files): (Vec<&Entry>, Vec<&Entry>) = files.iter().copied().partition(is_new_object);
+        if let Some(unsent) = self.put_objects(target, shard, &objects)? {
+            return Err(NodeError::Refused(unsent.why).into());
+        } else if files.is_empty() {
+            return Ok(());
+        }
         let dir = target.node_config().segments_dir(shard);
         let mut placer = FilePlacer::open(&dir).map_err(BackupError::disk(&dir))?;
         // A file that was sealed since an earlier attempt is compared like any segment.
         let (growing, sealed): (Vec<&Entry>, Vec<&Entry>) =
             files.iter().partition(|entry| entry.growing && !known.contains_key(&entry.path));
-        let nothing = RestoredFiles { shard: shard.0, ..RestoredFiles::default() };
-        let makes_objects =
-            sealed.iter().any(|entry| entry.put_at.is_some()) && target.finish_restore(&nothing)?;
         let to = Destination { shard: shard.0, dir: &dir, folder: "" };
-        // An object has a descriptor until it is put.
-        for batch in sealed.chunks(if makes_objects { group_files_max() } else { BATCH }) {
+        for batch in sealed.chunks(BATCH) {
             let mut plain = Vec::new();
-            let mut objects = Vec::new();
             let growing = target.growing(shard)?;
             let failed_before = self.report.failed.len();
             for entry in batch {
                 if known.get(&entry.path).is_some_and(|root| *root != entry.root) {
-                    let why = "the shard has other content under this path; delete that first, or restore elsewhere";
-                    self.fail(shard.0, entry, GapKind::Occupied, why);
+                    self.fail(shard.0, entry, GapKind::Occupied, OTHER_CONTENT);
                 } else if growing.contains(&entry.path) {
-                    let why = "the shard has a growing file under this path; restore elsewhere";
-                    self.fail(shard.0, entry, GapKind::Occupied, why);
-                } else if makes_objects && entry.put_at.is_some() && !known.contains_key(&entry.path) {
-                    objects.push(*entry);
+                    self.fail(shard.0, entry, GapKind::Occupied, GROWING);
                 } else {
                     plain.push(*entry);
                 }
@@ -448,22 +470,15 @@ impl<'a> Restore<'a> {
                 self.present.remove(&entry.path);
             }
             let placed = Vec::from_iter(placed.into_iter().map(|(entry, _)| entry));
-            let staged = self.stage(&mut placer, to, &objects)?;
             self.sort_failed(failed_before, batch);
             placer.flush().map_err(BackupError::disk(&dir))?;
-            let registered = placed.iter().map(|entry| entry.path.clone()).collect();
+            let paths = placed.iter().map(|entry| entry.path.clone()).collect();
             // The node takes the file of a listed object by itself.
-            let is_listed = |entry: &&Entry| makes_objects && entry.put_at.is_some();
-            let (listed, placed): (Vec<&Entry>, Vec<&Entry>) = placed.into_iter().partition(is_listed);
+            let (listed, placed): (Vec<&Entry>, Vec<&Entry>) =
+                placed.into_iter().partition(|entry| is_object(target, entry));
             listed.iter().for_each(|entry| self.count(shard.0, entry));
-            self.commit(shard, &placed, &|entry| entry, &|files| {
-                target.register_restored(shard, files.iter().map(|entry| new_segment(entry)).collect())
-            })?;
-            self.commit(shard, &staged, &|(entry, _)| entry, &|some| {
-                let objects = some.iter().map(|(entry, file)| restored_object(entry, file)).collect();
-                target.finish_restore(&RestoredFiles { objects, ..nothing.clone() }).map(drop)
-            })?;
-            target.finish_restore(&RestoredFiles { registered, ..nothing.clone() })?;
+            self.register(target, shard, &placed)?;
+            target.wait_for_majority(shard, paths)?;
         }
         growing.into_iter().try_for_each(|entry| self.fill_growing(target, &mut placer, to, entry))
     }
@@ -509,24 +524,24 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// Commits files together. If the node refuses that, finds the files that it accepts.
-    fn commit<T>(
+    /// Registers files together. If the node refuses that, finds the files that it accepts.
+    fn register(
         &mut self,
+        target: &dyn RestoreTarget,
         shard: ShardId,
-        files: &[T],
-        entry_of: &dyn Fn(&T) -> &Entry,
-        commit: &dyn Fn(&[T]) -> Result<(), NodeError>,
+        files: &[&Entry],
     ) -> Result<(), NodeError> {
         if files.is_empty() {
             return Ok(());
         }
-        match (commit(files), files) {
-            (Ok(()), _) => files.iter().for_each(|file| self.count(shard.0, entry_of(file))),
-            (Err(NodeError::Refused(why)), [file]) => self.refused(shard, entry_of(file), why)?,
+        match (target.register_restored(shard, files.iter().map(|entry| new_segment(entry)).collect()), files)
+        {
+            (Ok(()), _) => files.iter().for_each(|file| self.count(shard.0, file)),
+            (Err(NodeError::Refused(why)), [file]) => self.refused(shard, file, why)?,
             (Err(NodeError::Refused(_)), _) => {
                 let (first, second) = files.split_at(files.len() / 2);
-                self.commit(shard, first, entry_of, commit)?;
-                self.commit(shard, second, entry_of, commit)?;
+                self.register(target, shard, first)?;
+                self.register(target, shard, second)?;
             }
             (Err(error), _) => return Err(error),
         }
@@ -534,17 +549,27 @@ impl<'a> Restore<'a> {
     }
 
     fn count(&mut self, shard: u32, entry: &Entry) {
+        self.count_as(shard, entry, self.present.contains(&entry.path));
+    }
+
+    /// Counts a file as restored, and with `was_present` as one that was there already.
+    pub(super) fn count_as(&mut self, shard: u32, entry: &Entry, was_present: bool) {
         if entry.growing {
             self.report.growing_included.push(GrowingFile { shard, path: entry.path.clone() });
         }
         self.report.files += 1;
-        self.report.files_present += usize::from(self.present.contains(&entry.path));
+        self.report.files_present += usize::from(was_present);
         self.report.bytes = self.report.bytes.saturating_add(entry.bytes);
     }
 
     pub(super) fn fail(&mut self, shard: u32, entry: &Entry, kind: GapKind, why: impl std::fmt::Display) {
         self.report.failed.push(BackupGap::new(shard, Some(&entry.path), kind, why));
     }
+}
+
+/// Returns whether an entry returns to a target as an object.
+fn is_object(target: &dyn RestoreTarget, entry: &Entry) -> bool {
+    entry.put_at.is_some() && !entry.growing && entry.made.is_none() && target.takes_objects()
 }
 
 /// Returns whether the holders of a shard report one of these files as lost. Only a restore on a holder brings it.
@@ -592,21 +617,6 @@ fn new_segment(entry: &Entry) -> NewSegment {
     let flat = entry.sha256.parse().ok();
     let labels = entry.labels.clone();
     NewSegment { flat, tier: entry.tier, labels, ..NewSegment::at(&entry.path) }
-}
-
-fn restored_object(entry: &Entry, file: &Staged) -> RestoredObject {
-    let path = entry.path.clone();
-    let labels = entry.labels.clone();
-    let staged = file.name.clone();
-    RestoredObject {
-        path,
-        staged,
-        put_at: entry.put_at.unwrap_or_default(),
-        tier: entry.tier,
-        labels,
-        replaces: None,
-        root: Some(entry.root.clone()),
-    }
 }
 
 fn reopen(target: &dyn RestoreTarget, shard: ShardId, entry: &Entry) -> Result<bool, NodeError> {

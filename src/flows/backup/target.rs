@@ -8,12 +8,13 @@ use crate::base::config::NodeConfig;
 use crate::base::error::{Classified, ErrorKind};
 use crate::base::ids::{Digest, Nanos, ShardId};
 use crate::base::problems::Tools;
+use crate::flows::restore::{ObjectsAnswer, ObjectsRequest, restore_objects};
 use crate::handles::engine::Engine;
-use crate::handles::restore::RestoredFiles;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::shard::types::duties::ClusterReport;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::shard::types::placement::PlacementReport;
+use crate::uring::block_on;
 
 /// Time-out of one registration.
 const REGISTER_TIME: Nanos = Nanos::from_secs(60);
@@ -86,11 +87,22 @@ pub trait RestoreTarget {
         Err(NodeError::Refused("the target restores no buckets".to_owned()))
     }
 
-    /// Does the work of `Shard::finish_restore`. Returns false if the target cannot; objects become files then.
+    /// Returns whether the target takes transfers of objects. Otherwise objects become registered files.
     #[doc(hidden)]
-    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
-        let _unused = files;
-        Ok(false)
+    fn takes_objects(&self) -> bool {
+        false
+    }
+
+    /// Answers a request of a transfer of objects, on the node or by one that may write their shard.
+    #[doc(hidden)]
+    fn restore_objects(&self, _request: &ObjectsRequest) -> Result<ObjectsAnswer, NodeError> {
+        Err(NodeError::Refused("the target restores no objects".to_owned()))
+    }
+
+    /// Waits until a majority has the files of these paths.
+    #[doc(hidden)]
+    fn wait_for_majority(&self, _shard: ShardId, _paths: Vec<String>) -> Result<(), NodeError> {
+        Ok(())
     }
 
     /// Returns the nodes that watch a shard's directory, as far as the target knows them.
@@ -150,18 +162,26 @@ impl RestoreTarget for Engine {
 
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
         let shard = self.shard(shard).map_err(unavailable)?;
-        // `finish_restore` waits for a majority.
+        // `wait_for_majority` follows.
         let options = ChangeOptions::durable(Durability::Committed).within(REGISTER_TIME);
         let applied = shard.batch(files.iter().cloned().map(Change::Register), options).wait();
         applied.map(drop).map_err(|error| node_error(error, &|at| files.get(at).map(|file| &*file.path)))
     }
 
     #[doc(hidden)]
-    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
-        let finished = self.shard(ShardId(files.shard)).map_err(unavailable)?.finish_restore(files);
-        finished
-            .map(|()| true)
-            .map_err(|error| node_error(error, &|at| files.objects.get(at).map(|one| &*one.path)))
+    fn takes_objects(&self) -> bool {
+        true
+    }
+
+    #[doc(hidden)]
+    fn restore_objects(&self, request: &ObjectsRequest) -> Result<ObjectsAnswer, NodeError> {
+        Ok(block_on(restore_objects(self, request)))
+    }
+
+    #[doc(hidden)]
+    fn wait_for_majority(&self, shard: ShardId, paths: Vec<String>) -> Result<(), NodeError> {
+        let reached = self.shard(shard).map_err(unavailable)?.wait_for_majority(paths).wait();
+        reached.map_err(|error| node_error(error, &|_| None))
     }
 
     #[doc(hidden)]

@@ -1,7 +1,11 @@
-//! Code that only the stored data of early releases needs.
+//! Code that only the stored data and the commands of earlier releases need.
 //!
-//! `held` has the deletions that such a release has held in a cut.
+//! `held` has the deletions that such a release has held in a cut. `staged` takes the objects of its restores.
 
 mod held;
+#[cfg(feature = "server")]
+mod staged;
 
 pub(super) use held::HeldEntries;
+#[cfg(feature = "server")]
+pub(crate) use staged::put_staged;

@@ -4,24 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
 
-use super::past::{Id, Place};
+use super::past::Place;
+use super::writer::{Step, is_same};
 use crate::base::ids::NodeId;
 use crate::shard::types::buckets::{BucketRoom, BucketVersion};
 
 /// Space that a file takes at least.
 const BLOCK_BYTES: u64 = 4096;
-
-/// Change of one key. It requires the version that the plan has seen.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Step {
-    /// Path in the target.
-    pub(crate) path: String,
-    pub(crate) present: Option<Id>,
-    /// Version that the key gets, under its own path. `None` deletes the key.
-    pub(crate) wanted: Option<BucketVersion>,
-    /// Whether the target's shard still has that version, so that a copy needs no bytes.
-    pub(crate) is_copy: bool,
-}
 
 /// Changes of a restore.
 #[derive(Default)]
@@ -63,6 +52,7 @@ impl Plan {
                 present: Some(now.id),
                 wanted: None,
                 is_copy: false,
+                first_put: None,
             });
         }
         for (path, version) in wanted {
@@ -81,6 +71,7 @@ impl Plan {
                     present: now.map(|now| now.id),
                     wanted: Some(version),
                     is_copy,
+                    first_put: None,
                 });
             }
         }
@@ -135,11 +126,6 @@ impl Plan {
         }
         Ok(rooms.iter().any(|(_, room)| room.for_undoing.is_some() && !drops(room)))
     }
-}
-
-/// Returns whether a client could tell no difference but the time between a content with its labels and a version.
-pub(crate) fn is_same(root: &str, labels: &[(String, String)], version: &BucketVersion) -> bool {
-    root == version.root && labels == version.labels
 }
 
 fn count(amount: &mut [u64; 2], bytes: u64) {

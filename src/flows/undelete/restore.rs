@@ -9,25 +9,26 @@ use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
 use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
-use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage, why_overwritten};
+use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, load, place, why_overwritten};
 use crate::base::error::Error;
-use crate::base::ids::{Nanos, ShardId};
+use crate::base::ids::{Nanos, SegmentId, ShardId, UnixNanos};
 use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::saved::has_cuts;
+use crate::flows::restore::{FirstPut, Outcome, Step, Writer};
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
-use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::handles::shard::Shard;
 use crate::node::root::layout::beside;
+use crate::shard::types::buckets::BucketVersion;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 use crate::store::blocking::placer::{FilePlacer, Placed};
-use crate::store::blocking::staging::Staged;
 use crate::store::records::Facts;
 use crate::store::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause, is_cut_file};
+use crate::uring::block_on;
 
-/// Number of files that are committed at once. An object has two descriptors until then.
+/// Number of files that are committed at once.
 const BATCH: usize = 128;
 /// Number of quarantined files that the result names.
 const NAMED_MAX: usize = 1000;
@@ -140,7 +141,7 @@ impl Restore<'_> {
         let engine = self.engine;
         let mut changes = Vec::new();
         let mut returned = Vec::new();
-        let mut staged = Vec::new();
+        let mut objects = Vec::new();
         let mut present = Vec::new();
         for (file, is_registered) in files.iter().zip(are_registered) {
             let now = if is_registered { registered(self.shard, &file.path)? } else { None };
@@ -150,7 +151,7 @@ impl Restore<'_> {
                     .filter(|now| now.here && now.root.to_string() == file.root)
                     .map(|now| now.path.clone()),
             );
-            let replaces = now.as_ref().map(|now| now.id.to_string());
+            let replaces = now.as_ref().map(|now| now.id);
             let Some(way) = self.way(file, now, growing.contains(&file.path)) else { continue };
             // No file is placed that this node may not register.
             if way != Way::Return
@@ -159,7 +160,7 @@ impl Restore<'_> {
                 return Err(ChangeError::NotHolder { epoch: lease.epoch, holder: lease.holder }.into());
             }
             if let (Some(put_at), Way::Register | Way::Update) = (file.put_at, way) {
-                staged.extend(self.stage(file, put_at, replaces));
+                objects.push((file, step_of(file, put_at, replaces)));
                 continue;
             }
             let new =
@@ -178,16 +179,10 @@ impl Restore<'_> {
             // One refused file refuses its batch.
             changes.chunks(1).try_for_each(|one| self.register_alone(one))?;
         }
-        let (objects, _until_put): (Vec<_>, Vec<_>) = staged.into_iter().unzip();
         self.put(&objects)?;
         present.extend(self.wait_for_returned(returned));
         let registered = changes.iter().map(|(file, _)| file.path.clone()).chain(present).collect();
-        self.shard.finish_restore(&RestoredFiles {
-            shard: self.shard.id().0,
-            objects: Vec::new(),
-            registered,
-        })?;
-        Ok(())
+        Ok(self.shard.wait_for_majority(registered).wait()?)
     }
 
     /// Places a file. No trash would get a file that is not registered, so the quarantine gets it if it is replaced.
@@ -228,32 +223,26 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Stages the content of an object. Returns `None` after it has noted a failure.
-    fn stage(
-        &mut self,
-        file: &TrashedFile,
-        put_at: u64,
-        replaces: Option<String>,
-    ) -> Option<(RestoredObject, Staged)> {
+    /// Puts objects again, and notes each that does not come.
+    fn put(&mut self, objects: &[(&TrashedFile, Step)]) -> Result<(), ChangeError> {
         let engine = self.engine;
-        let content = stage(&mut self.placer, file, &|node| open(engine, file, node));
-        let content = content.map_err(|why| self.done.fail_with(file.name(), why)).ok()?;
-        let path = file.path.clone();
-        let staged = content.name.clone();
-        let labels = file.labels.clone();
-        let root = Some(file.root.clone());
-        Some((RestoredObject { path, staged, put_at, tier: file.tier, labels, replaces, root }, content))
-    }
-
-    /// Puts objects together. If one of them is refused, puts each by itself.
-    fn put(&mut self, objects: &[RestoredObject]) -> Result<(), TrashError> {
-        let files =
-            RestoredFiles { shard: self.shard.id().0, objects: objects.to_vec(), registered: Vec::new() };
-        match (self.shard.finish_restore(&files), objects) {
-            (Ok(()), _) => self.done.restored += objects.len() as u64,
-            (Err(error), _) if !is_of_file(&error) => return Err(error.into()),
-            (Err(error), [one]) => self.done.fail(one.path.clone(), error.to_string()),
-            (Err(_), _) => objects.chunks(1).try_for_each(|one| self.put(one))?,
+        let mut writer = Writer::new(self.shard.within(WITHIN), None);
+        for (position, (file, step)) in objects.iter().enumerate() {
+            block_on(writer.reserve(step))?;
+            let version = step.content().expect("the step is a put");
+            match load(writer.shard(), file, version, &|node| open(engine, file, node))? {
+                Ok(payload) => writer.add(position, step.clone(), Some(payload)),
+                Err(why) => self.done.fail_with(file.name(), why),
+            }
+        }
+        block_on(writer.flush())?;
+        for (position, outcome) in writer.take_outcomes() {
+            let path = objects[position].0.path.clone();
+            match outcome {
+                Outcome::Done => self.done.restored += 1,
+                Outcome::Changed => self.done.fail(path, OCCUPIED),
+                Outcome::Refused(error) => self.done.fail(path, error.to_string()),
+            }
         }
         Ok(())
     }
@@ -323,7 +312,7 @@ impl Restore<'_> {
         changes: &[(&TrashedFile, Change)],
     ) -> Result<Result<(), ChangeError>, TrashError> {
         let batch = changes.iter().map(|(_, change)| change.clone());
-        // `finish_restore` waits for a majority.
+        // The batch waits for a majority at its end.
         let options = ChangeOptions::durable(Durability::Committed).within(WITHIN);
         let Err(error) = self.shard.batch(batch, options).wait() else {
             self.done.restored += changes.len() as u64;
@@ -331,6 +320,13 @@ impl Restore<'_> {
         };
         if is_of_file(&error) { Ok(Err(error)) } else { Err(error.into()) }
     }
+}
+
+/// Returns the step that gives the path of an object its content, its labels and its time again.
+fn step_of(file: &TrashedFile, put_at: u64, replaces: Option<SegmentId>) -> Step {
+    let TrashedFile { path, root, bytes, labels, tier, .. } = file.clone();
+    let version = BucketVersion { path, id: (0, 0), root, bytes, labels };
+    Step::put_again(version, FirstPut { at: UnixNanos(put_at), tier }, replaces)
 }
 
 /// Returns whether a single file of a batch may cause an error.

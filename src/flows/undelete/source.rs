@@ -11,11 +11,15 @@ use super::shapes::{deleted_shapes, is_outline, place_shapes};
 use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::{Digest, SegmentId, ShardId};
 use crate::base::problems::{Action, Tools, advice};
+use crate::flows::restore::{LoadError, Payload};
+use crate::handles::shard::Shard;
+use crate::shard::types::buckets::BucketVersion;
+use crate::shard::types::change::ChangeError;
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 use crate::store::blocking::new_file::have_private_directory;
 use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed, Wanted};
-use crate::store::blocking::staging::Staged;
 use crate::store::segment::Attributes;
+use crate::uring::block_on;
 
 /// Longest wait for files that nodes are still to move to their trash. That takes half a second by default.
 pub(super) const PENDING_TIME: Duration = Duration::from_secs(5);
@@ -164,14 +168,24 @@ pub(super) fn place<'a>(
     from_any_node(file, open, offers_overwrite, &mut attempt)
 }
 
-/// Stages the content of an object, as `place` would write it.
-pub(super) fn stage<'a>(
-    placer: &mut FilePlacer,
+/// Returns the content of an object for a put, from the first of its nodes that has it undamaged. The inner error says
+/// why none has.
+pub(super) fn load<'a>(
+    shard: &Shard,
     file: &TrashedFile,
+    version: &BucketVersion,
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
-) -> Result<Staged, Error> {
-    let wanted = wanted(file)?;
-    from_any_node(file, open, false, &mut |content| placer.stage(wanted, content))
+) -> Result<Result<Payload, Error>, ChangeError> {
+    let mut attempt = |content: &mut dyn Read| match block_on(Payload::load(shard, version, content)) {
+        Ok(payload) => Ok(Ok(payload)),
+        Err(LoadError::Read(error)) => Err(PlaceError::Read(error)),
+        Err(LoadError::Damaged) => Err(PlaceError::Damaged),
+        Err(LoadError::Write(error)) => Ok(Err(error)),
+    };
+    match from_any_node(file, open, false, &mut attempt) {
+        Ok(written) => written.map(Ok),
+        Err(why) => Ok(Err(why)),
+    }
 }
 
 fn wanted(file: &TrashedFile) -> Result<Wanted, Error> {

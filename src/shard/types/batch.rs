@@ -27,7 +27,7 @@ pub struct Batch {
     pub(crate) contents: Vec<PutContent>,
     /// Positions of the puts that restore an object, in order, each with the time of that object.
     pub(crate) times: Vec<(usize, UnixNanos)>,
-    /// Positions of contents that were verified before they went to the disk, each with its root.
+    /// Positions of contents that a restore has verified, each with its root.
     pub(crate) known_roots: Vec<(usize, Digest)>,
     /// Cell for the root of the first put's content.
     pub(crate) root: Option<Arc<OnceLock<Digest>>>,
@@ -65,17 +65,17 @@ impl Batch {
         self
     }
 
-    /// Puts an object with the time and the root of its first put.
+    /// Puts an object whose root is known. With the time of its first put, it gets that time.
     pub(crate) fn put_again(
         mut self,
         new: NewSegment,
         content: Content,
-        at: UnixNanos,
-        root: Option<Digest>,
+        at: Option<UnixNanos>,
+        root: Digest,
     ) -> Self {
-        self.known_roots.extend(root.map(|root| (self.contents.len(), root)));
+        self.known_roots.push((self.contents.len(), root));
         self.contents.push(content.0);
-        self.times.push((self.steps.len(), at));
+        self.times.extend(at.map(|at| (self.steps.len(), at)));
         self.step(Step::Put(new))
     }
 

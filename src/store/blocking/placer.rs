@@ -22,7 +22,6 @@ use super::paths::split;
 use super::placer_disk::PlacerDisk;
 use super::placing::Placer;
 use super::random::new_cluster_id;
-use super::staging::Staged;
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Digest, Nanos};
 use crate::state::manifest::RESERVED_COMPONENT;
@@ -167,20 +166,6 @@ impl FilePlacer {
         files: Vec<Incoming<impl Read + Send>>,
     ) -> Vec<Result<Placed, PlaceError>> {
         self.files.place_by(files, Existing::Keep, Placer::stage_group, |_| Ok(()))
-    }
-
-    /// Writes and verifies a content as `place` does, and gives it no path.
-    pub(crate) fn stage(&mut self, wanted: Wanted, content: &mut dyn Read) -> Result<Staged, PlaceError> {
-        self.files.stage_in_turn(vec![(wanted, content)]).remove(0)
-    }
-
-    /// Stages contents like `stage`, several at a time, and returns the result of each.
-    #[cfg(feature = "backup")]
-    pub(crate) fn stage_group(
-        &mut self,
-        files: Vec<(Wanted, impl Read + Send)>,
-    ) -> Vec<Result<Staged, PlaceError>> {
-        self.files.stage_group(files)
     }
 
     /// Returns whether `path` names something that `replace` can replace: no folder, and nothing below a file.

@@ -11,7 +11,6 @@ use super::digests::kernel;
 use super::direct::aligned;
 use super::landing::{Flushed, StagingFile};
 use super::placer::{PlaceError, UNFINISHED, Wanted};
-use super::placer_disk::PlacerDisk;
 use super::placing::{Append, Placer, PlacingDisk};
 use crate::base::digest::{TreeHasher, root_digests};
 use crate::base::ids::Digest;
@@ -22,8 +21,7 @@ use crate::state::manifest::RESERVED_COMPONENT;
 const BUFFER_BYTES: usize = 2 * CHUNK_BYTES + IO_ALIGNMENT;
 
 /// Verified file in the private folder of a placer's directory. Dropping the value removes that name.
-pub(crate) struct Staged<D: PlacingDisk = PlacerDisk> {
-    pub(crate) name: String,
+pub(super) struct Staged<D: PlacingDisk> {
     pub(super) root: Digest,
     /// The file, whose lock keeps other placers from removing it.
     pub(super) flushed: Flushed<D>,
@@ -31,7 +29,6 @@ pub(crate) struct Staged<D: PlacingDisk = PlacerDisk> {
 
 /// File in the private folder that is not flushed yet.
 struct Unflushed<D: PlacingDisk> {
-    name: String,
     wanted: Wanted,
     staging: StagingFile<D>,
 }
@@ -180,7 +177,7 @@ impl<D: PlacingDisk> Placer<D> {
             Path::new(RESERVED_COMPONENT).join(&name),
             self.disk.mode_of(wanted.attributes),
         )?;
-        Ok(Unflushed { name, wanted, staging })
+        Ok(Unflushed { wanted, staging })
     }
 
     fn give_attributes(&self, written: Unflushed<D>) -> Result<Unflushed<D>, PlaceError> {
@@ -196,21 +193,21 @@ impl<D: PlacingDisk> Placer<D> {
         group: Vec<Result<Unflushed<D>, PlaceError>>,
     ) -> Vec<Result<Staged<D>, PlaceError>> {
         let mut unflushed = Vec::new();
-        let mut labels = Vec::new();
+        let mut roots = Vec::new();
         for written in group {
             match written {
-                Ok(Unflushed { name, wanted, staging }) => {
+                Ok(Unflushed { wanted, staging }) => {
                     unflushed.push(staging);
-                    labels.push(Ok((name, wanted.root)));
+                    roots.push(Ok(wanted.root));
                 }
-                Err(error) => labels.push(Err(error)),
+                Err(error) => roots.push(Err(error)),
             }
         }
         let mut results = StagingFile::flush_group(&mut self.disk, unflushed).into_iter();
-        let staged = labels.into_iter().map(|label| {
-            let (name, root) = label?;
+        let staged = roots.into_iter().map(|root| {
+            let root = root?;
             let flushed = results.next().expect("each file has a result").map_err(PlaceError::Write)?;
-            Ok(Staged { name, root, flushed })
+            Ok(Staged { root, flushed })
         });
         staged.collect()
     }

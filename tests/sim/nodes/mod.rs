@@ -58,6 +58,8 @@ mod regressions;
 mod removing;
 mod renamed;
 mod repeated;
+#[cfg(feature = "all-tests")]
+mod restores;
 mod returning;
 mod rot;
 mod rotten_logs;

@@ -1,17 +1,17 @@
 //! Objects that come back from a backup or from the trash are objects again.
 
+use std::collections::BTreeSet;
 use std::fs;
 
-use ringway::admin::backup::{BackupOptions, Backups, RestoreOptions};
+use ringway::admin::backup::{BackupError, BackupOptions, Backups, GapKind, RestoreOptions};
 use ringway::admin::trash::{TrashRules, TrashSelection};
-use ringway::internal::{RestoredFiles, RestoredObject};
 use ringway::testing::TestCluster;
-use ringway::{Batch, ChangeError, NodeId, Shard, ShardId};
+use ringway::{Batch, NodeId, Shard, ShardId};
 
-use support::binary::{content, files};
+use support::binary::{content, files, flip_bit};
 use support::wait::{PATIENCE, until};
 
-const OBJECTS: [(&str, usize); 3] = [("d/empty", 0), ("d/large", 1_200_000), ("d/e/small", 900)];
+const OBJECTS: [(&str, usize); 3] = [("d/empty", 0), ("d/large", 4_200_000), ("d/e/small", 900)];
 
 /// Returns the time and the labels of each object.
 fn described(shard: &Shard) -> Vec<(u64, Vec<(String, String)>)> {
@@ -61,30 +61,40 @@ fn objects_return_with_their_labels_and_times_and_a_deletion_frees_them() {
     delete_all(&shard);
 }
 
-/// Regression test: a restore verified a content while it staged it, and then put whatever the disk returned.
 #[test]
-fn a_content_that_changes_after_a_restore_has_staged_it_becomes_no_object() {
+fn a_restore_names_damaged_objects_and_newer_ones_and_brings_all_others() {
     let cluster = TestCluster::new(1);
+    let dir = tempfile::tempdir().expect("made");
     let shard = cluster.shard(1).within(PATIENCE);
-    fs::create_dir_all(shard.directory().join(".ringway")).expect("made");
-    for bytes in [900, 40_000] {
-        shard.put("original", content(1, bytes)).wait().expect("committed");
-        let root = shard.get("original").wait().expect("it exists").info().root;
-        let restore = |seed| {
-            let object = RestoredObject {
-                path: bytes.to_string(),
-                staged: format!("restoring-{bytes}{seed}"),
-                put_at: 1,
-                tier: 0,
-                labels: Vec::new(),
-                replaces: None,
-                root: Some(root.to_string()),
-            };
-            let staged = shard.directory().join(".ringway").join(&object.staged);
-            fs::write(staged, content(seed, bytes)).expect("written");
-            shard.finish_restore(&RestoredFiles { objects: vec![object], ..RestoredFiles::default() })
-        };
-        assert!(matches!(restore(2), Err(ChangeError::Disk { .. })));
-        restore(1).expect("the path is still free");
+    let sizes = [("cut", 900), ("file/below", 901), ("newer", 902), ("rotten", 40_000), ("whole", 903)];
+    let put = sizes.iter().fold(Batch::new(), |all, (path, bytes)| all.put(*path, content(1, *bytes)));
+    shard.commit(put).wait().expect("committed");
+    Backups::create(dir.path(), cluster.engine(1), &BackupOptions::default()).expect("backed up");
+    let deletion = sizes.iter().fold(Batch::new(), |all, (path, _)| all.delete(*path));
+    shard.commit(deletion.put("newer", "newer").put("file", "a file")).wait().expect("committed");
+    for (name, stored) in files(&dir.path().join("files")) {
+        let path = dir.path().join("files").join(name);
+        match stored.len() {
+            900 => fs::write(path, &stored[..899]).expect("written"),
+            40_000 => flip_bit(&path, 39_999),
+            _ => {}
+        }
     }
+
+    let restored =
+        Backups::open(dir.path()).expect("there").restore(cluster.engine(1), &RestoreOptions::default());
+    let Err(BackupError::PartlyRestored(report)) = restored else { panic!("{restored:?}") };
+    let failed = BTreeSet::from_iter(report.failed.iter().map(|gap| (gap.path.as_deref(), gap.kind)));
+    let expected = [
+        ("cut", GapKind::Damaged),
+        ("file/below", GapKind::Refused),
+        ("newer", GapKind::Occupied),
+        ("rotten", GapKind::Damaged),
+    ];
+    assert_eq!((failed, report.files), (expected.map(|(path, kind)| (Some(path), kind)).into(), 1));
+    let read = |path: &str| shard.get(path).wait().ok().map(|object| object.read(..).wait().expect("read"));
+    assert_eq!(
+        ["cut", "rotten", "newer", "whole"].map(read),
+        [None, None, Some(b"newer".to_vec()), Some(content(1, 903))]
+    );
 }

@@ -21,6 +21,8 @@ mod ranges;
 mod reach;
 mod readiness;
 mod repeats;
+#[cfg(feature = "all-tests")]
+mod restores;
 mod settings;
 mod stops;
 pub mod store;

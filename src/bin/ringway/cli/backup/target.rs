@@ -1,4 +1,4 @@
-//! Registers restored files at a node on this host, through its admin endpoint.
+//! Gives restored files and objects to a node on this host, through its admin endpoint.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,8 +6,9 @@ use std::path::Path;
 use ringway::admin::backup::{NodeError, RestoreTarget};
 use ringway::admin::config::NodeConfig;
 use ringway::internal::RestoredFiles;
+use ringway::internal::restore::{ObjectsAnswer, ObjectsRequest};
 use ringway::status::{ClusterReport, PlacementReport};
-use ringway::{Digest, NewSegment, ShardId};
+use ringway::{ChangeError, Digest, NewSegment, ShardId};
 
 use crate::cli::access::secret;
 use crate::cli::client::endpoint::{Endpoint, PAGE, each_segment, repeated};
@@ -78,9 +79,24 @@ impl RestoreTarget for Target {
         Ok(self.endpoint.retry::<routes::Change>(&body).map(drop)?)
     }
 
-    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
-        self.endpoint.patient().retry::<routes::Restored>(files)?;
-        Ok(true)
+    fn takes_objects(&self) -> bool {
+        true
+    }
+
+    fn restore_objects(&self, request: &ObjectsRequest) -> Result<ObjectsAnswer, NodeError> {
+        match self.endpoint.patient().retry::<routes::RestoreObjects>(&routes::ObjectsBody(request.clone())) {
+            // A node of the last release lacks the route, and so its cluster lacks this level.
+            Err(error) if error.is_not_found() => {
+                let level = self.endpoint.retry::<routes::Members>(&routes::NoBody)?.level.supported + 1;
+                Err(NodeError::Refused(ChangeError::NeedsLevel { level }.to_string()))
+            }
+            answer => Ok(answer?),
+        }
+    }
+
+    fn wait_for_majority(&self, shard: ShardId, paths: Vec<String>) -> Result<(), NodeError> {
+        let files = RestoredFiles { shard: shard.0, objects: Vec::new(), registered: paths };
+        Ok(self.endpoint.patient().retry::<routes::Restored>(&files).map(drop)?)
     }
 
     fn watchers(&self, shard: ShardId) -> Vec<u64> {
