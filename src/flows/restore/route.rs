@@ -5,6 +5,7 @@ use super::receive::receive;
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::handles::engine::Engine;
 use crate::handles::router::{Route, RouteError, Router, Strategy};
+use crate::shard::types::change::ChangeError;
 use crate::state::cluster::Capability;
 
 /// First bytes of these requests and answers between members. All their other requests begin with JSON.
@@ -28,8 +29,7 @@ pub async fn restore_objects(engine: &Engine, request: &ObjectsRequest) -> Objec
     };
     match answer {
         Ok(Some(answer)) => answer,
-        // This node's own refusal names the holders of the shard or of its lease.
-        Ok(None) => Box::pin(receive(engine, request)).await,
+        Ok(None) => receive_instead(engine, request).await,
         Err(why) => {
             let stop = Some(TransferStop::new(StopKind::Unavailable, why));
             ObjectsAnswer { node: own.0, results: Vec::new(), stop }
@@ -61,6 +61,20 @@ async fn receive_here(engine: &Engine, request: &ObjectsRequest) -> ObjectsAnswe
     let mut answer = Box::pin(receive(engine, request)).await;
     if let Some(stop) = answer.stop.as_mut().filter(|stop| stop.kind == StopKind::Elsewhere) {
         stop.kind = StopKind::Unavailable;
+    }
+    answer
+}
+
+/// Answers in place of a node that takes no transfers. A refusal names the holders of the shard or of its lease.
+async fn receive_instead(engine: &Engine, request: &ObjectsRequest) -> ObjectsAnswer {
+    let mut answer = Box::pin(receive(engine, request)).await;
+    // The plan needs no lease. A refusal of the contents would look like a lease that has just moved.
+    if answer.stop.is_none()
+        && answer.results.len() < request.objects.len()
+        && let Err(lease) = engine.duties().admit(ShardId(request.shard), false)
+    {
+        let refusal = ChangeError::NotHolder { epoch: lease.epoch, holder: lease.holder };
+        answer.stop = Some(TransferStop::from(refusal));
     }
     answer
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use ringway::admin::backup::{BackupError, BackupOptions, Backups, GapKind, RestoreOptions};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::admin::trash::{TrashRules, TrashSelection};
 use ringway::testing::TestCluster;
-use ringway::{Batch, NodeId, Shard, ShardId};
+use ringway::{Batch, ChangeError, NodeId, Shard, ShardId};
 
 use support::binary::{content, files, flip_bit};
-use support::wait::{PATIENCE, until};
+use support::wait::{PATIENCE, until, until_some};
 
 const OBJECTS: [(&str, usize); 3] = [("d/empty", 0), ("d/large", 4_200_000), ("d/e/small", 900)];
 
@@ -97,4 +98,34 @@ fn a_restore_names_damaged_objects_and_newer_ones_and_brings_all_others() {
         ["cut", "rotten", "newer", "whole"].map(read),
         [None, None, Some(b"newer".to_vec()), Some(content(1, 903))]
     );
+}
+
+/// Regression test: the restore sent the objects again and again, and then called the shard unavailable.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_without_the_lease_refuses_objects_if_the_writer_takes_no_transfers() {
+    let old = TestCluster::new(1);
+    let dir = tempfile::tempdir().expect("made");
+    old.shard(1).within(PATIENCE).commit(Batch::new().put("object", "saved")).wait().expect("committed");
+    Backups::create(dir.path(), old.engine(1), &BackupOptions::default()).expect("backed up");
+    let new = TestCluster::new(3);
+    let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
+    until("the lease is on", || {
+        new.engine(1).admin().set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok()
+    });
+    let holder = || (1..=3).find(|node| new.engine(*node).primary_writer().is_some());
+    let writer = until_some("a node has the lease", holder);
+    let other = writer % 3 + 1;
+    until("the other node knows the lease", || {
+        let put = new.shard(other).commit(Batch::new().put("probe", "probe")).wait();
+        matches!(put, Err(ChangeError::NotHolder { .. }))
+    });
+
+    let backups = Backups::open(dir.path()).expect("there");
+    let restored = backups.restore(new.engine(other), &RestoreOptions::default());
+    let Err(BackupError::PartlyRestored(report)) = restored else { panic!("{restored:?}") };
+    let failed = Vec::from_iter(report.failed.iter().map(|gap| (gap.path.as_deref(), gap.kind)));
+    assert_eq!(failed, [(None, GapKind::Refused)], "{report:?}");
+    assert_eq!(backups.restore(new.engine(writer), &RestoreOptions::default()).expect("restored").files, 1);
 }
