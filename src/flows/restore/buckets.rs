@@ -30,7 +30,11 @@ pub(super) async fn make_way(shard: &Shard, steps: &[&Step]) -> Result<Vec<bool>
                 let batch = batch.delete(&bucket);
                 shard.commit(if has_record(&bucket) { batch } else { batch.put(record_of(&bucket), "") })
             };
-            repeat(shard, attempt).await?;
+            match repeat(shard, attempt).await {
+                // Another restore or a client has removed the marker. A new one refuses the keys, each by its name.
+                Ok(_) | Err(ChangeError::ConditionFailed { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
     }
     let found = find(shard, returning().flat_map(|step| rivals(step)).collect()).await?;
