@@ -28,6 +28,7 @@ proof-of-s3       the same for clients of S3
 rehearsal         five nodes with eight cores and slow links serve S3 through maintenance and failures; needs root
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB
+features          the lints of the library with each of its features alone
 object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
 cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
@@ -93,6 +94,12 @@ run_part() {
                 echo "skipped: the example with RocksDB, as librocksdb-dev is missing"
                 each cargo test --package ringway-fjall-example
             fi
+            ;;
+        features)
+            local feature
+            for feature in "" backup capi pull server testing; do
+                each cargo clippy --package ringway --lib --no-default-features --features "$feature" -- -D warnings
+            done
             ;;
         object-store)
             each cargo clippy --package ringway-object-store --all-targets -- -D warnings
