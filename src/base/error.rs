@@ -215,7 +215,7 @@ impl Classified for io::Error {
 /// values of the type that kind.
 macro_rules! convertible {
     ($error:ty) => {
-        impl From<$error> for $crate::Error {
+        impl From<$error> for $crate::base::error::Error {
             fn from(error: $error) -> Self {
                 Self::of(error)
             }
@@ -223,14 +223,14 @@ macro_rules! convertible {
 
         impl From<$error> for std::io::Error {
             fn from(error: $error) -> Self {
-                $crate::Error::of(error).into()
+                $crate::base::error::Error::of(error).into()
             }
         }
     };
     ($error:ty, $kind:ident) => {
         impl $crate::base::error::Classified for $error {
-            fn kind(&self) -> $crate::ErrorKind {
-                $crate::ErrorKind::$kind
+            fn kind(&self) -> $crate::base::error::ErrorKind {
+                $crate::base::error::ErrorKind::$kind
             }
         }
 
