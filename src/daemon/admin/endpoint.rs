@@ -74,7 +74,7 @@ impl Admin {
 
 impl Shared {
     fn answer(&self, request: &mut Request) -> Answer {
-        let (path, _) = split_target(request.target());
+        let path = request.path();
         let is_asked = |route: &&Entry| route.path == path && route.method.name() == request.method();
         let Some(route) = TABLE.iter().find(is_asked) else { return without_route(path) };
         let check = |right| self.access.check(request.authorization(), right);
@@ -90,7 +90,7 @@ impl Shared {
 
     fn call(&self, route: &Entry, request: &mut Request) -> Result<Answer, Refusal> {
         let bytes = match route.method {
-            Method::Get => split_target(request.target()).1.into(),
+            Method::Get => request.query().into(),
             Method::Post => request.body()?,
         };
         let Self { engine, access, views, gatherer } = self;

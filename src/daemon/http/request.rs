@@ -65,9 +65,12 @@ impl Request {
         if self.head.method == Method::HEAD { "GET" } else { self.head.method.as_str() }
     }
 
-    /// Returns path and query.
-    pub fn target(&self) -> &str {
-        self.head.uri.path_and_query().map_or("", |target| target.as_str())
+    pub fn path(&self) -> &str {
+        self.head.uri.path()
+    }
+
+    pub fn query(&self) -> &str {
+        self.head.uri.query().unwrap_or_default()
     }
 
     /// Returns whether the connection is encrypted, or comes from this host's loopback.

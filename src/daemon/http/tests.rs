@@ -25,7 +25,7 @@ fn get(headers: &str) -> String {
 /// Returns the status with which a server answers, if it may be named as `node-1.example`.
 fn status(request: &str) -> u16 {
     let names = vec!["node-1.example".to_owned()];
-    let serve = |request: &mut Request| Answer::json(200, request.target().to_owned());
+    let serve = |request: &mut Request| Answer::json(200, request.path().to_owned());
     let server = Server::start(([127, 0, 0, 1], 0).into(), names, || None, serve).expect("a port is free");
     let answer = asked(server.address(), request);
     answer.get(9..12).and_then(|code| code.parse().ok()).expect(&answer)
@@ -41,7 +41,10 @@ fn a_request_may_come_in_pieces_and_its_client_may_end_its_direction() {
     let serve = |request: &mut Request| {
         let body = String::from_utf8(request.body().expect("it comes")).expect("text");
         let token = request.authorization().unwrap_or_default();
-        Answer::json(200, format!("{} {} {token} {body}", request.method(), request.target()))
+        Answer::json(
+            200,
+            format!("{} {}?{} {token} {body}", request.method(), request.path(), request.query()),
+        )
     };
     let server =
         Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), || None, serve).expect("a port is free");
