@@ -195,9 +195,9 @@ pub(crate) trait Classified: std::error::Error + Send + Sync + 'static {
     /// Returns the kind of the variant. An error number with a kind of its own overrules it.
     fn kind(&self) -> ErrorKind;
 
-    /// Returns the kernel's error number, if the variant has one.
+    /// Returns the kernel's error number, if the variant has one. By default, that is the number of its source.
     fn errno(&self) -> Option<i32> {
-        None
+        self.source()?.downcast_ref::<io::Error>().and_then(Classified::errno)
     }
 }
 

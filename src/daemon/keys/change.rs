@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::members::{Question, WITHIN, ask_all, names};
+use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::Nanos;
 use crate::daemon::http::{Refusal, conflict, declined, invalid, unavailable};
 use crate::handles::engine::Engine;
@@ -149,7 +150,10 @@ fn remove(engine: &Engine, body: KeyBody) -> Result<(), Refusal> {
         true => "see `ringway key list`".to_owned(),
         false => format!("delete it from the file of keys, or the environment, of node {}", names(&with_id)),
     };
-    Err(conflict(format!("the cluster has no key {:?}; {remedy}", question.id)))
+    Err(conflict(Error::new(
+        ErrorKind::NotFound,
+        format!("the cluster has no key {:?}; {remedy}", question.id),
+    )))
 }
 
 fn check(key: &Key) -> Result<(), String> {

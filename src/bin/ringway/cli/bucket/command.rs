@@ -207,7 +207,8 @@ fn list(args: &ListBuckets, output: Output) -> Result<(), Failure> {
     listed.buckets.retain(|row| args.name.as_ref().is_none_or(|name| *name == row.name));
     let is_whole = listed.silent_shards.is_empty();
     if let Some(name) = args.name.as_ref().filter(|_| listed.buckets.is_empty() && is_whole) {
-        return Err(Failure::failed(format!("there is no bucket {name}; see `ringway bucket list`")));
+        let why = format!("there is no bucket {name}; see `ringway bucket list`");
+        return Err(ringway::Error::new(ringway::ErrorKind::NotFound, why).into());
     }
     print(output, &listed, |out| {
         match (&args.name, &listed.buckets[..]) {

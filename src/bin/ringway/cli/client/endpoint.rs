@@ -125,6 +125,7 @@ impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         let exit = match error.status {
             Some(401 | 403) => Exit::Auth,
+            // A script retries at this code, and the node may get another certificate.
             None | Some(503) => Exit::Unreachable,
             Some(400) => Exit::Usage,
             Some(_) => Exit::Failed,
@@ -389,7 +390,10 @@ impl Endpoint {
         } else {
             ""
         };
-        self.failed(format!("{error}{hint}"))
+        let failed = self.failed(format!("{error}{hint}"));
+        let kind = if is_of_certificate(error) { ErrorKind::Unauthorized } else { ErrorKind::Unavailable };
+        let errno = if let ureq::Error::Io(error) = error { error.raw_os_error() } else { None };
+        RequestError { error: Error::new(kind, &failed.error).with_errno(errno), ..failed }
     }
 
     /// Returns the error of a request without an answer.
