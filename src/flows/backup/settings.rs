@@ -116,13 +116,18 @@ impl Settings {
                     .text(tools),
             );
         }
-        for pin in self.pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
-            let FixedHolder { shard, node } = pin;
-            if present.members.iter().all(|member| member.node != *node) {
-                lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"));
-                continue;
+        let mut pins = BTreeSet::new();
+        for &FixedHolder { shard, node } in self.pins.iter().filter(|pin| has_shard(pin.shard)) {
+            match self.number_in(present, node) {
+                Some(node) => _ = pins.insert(FixedHolder { shard, node }),
+                None => {
+                    lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"))
+                }
             }
-            let (was, now, action) = match self.pins.contains(pin) {
+        }
+        for pin in pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
+            let FixedHolder { shard, node } = pin;
+            let (was, now, action) = match pins.contains(pin) {
                 true => ("was", "is not", Action::Pin(ShardId(*shard), NodeId(*node))),
                 false => ("was not", "is", Action::Unpin(ShardId(*shard), NodeId(*node))),
             };
@@ -159,6 +164,15 @@ impl Settings {
         })
     }
 
+    /// Returns the present number of a saved member: that of its address, or else its own if a new host has it.
+    fn number_in(&self, present: &Self, node: u64) -> Option<u64> {
+        let saved = |now: &Member| self.members.iter().find(|saved| saved.address == now.address);
+        let by_address =
+            present.members.iter().find(|now| saved(now).is_some_and(|saved| saved.node == node));
+        let by_number = || present.members.iter().find(|now| now.node == node && saved(now).is_none());
+        by_address.or_else(by_number).map(|now| now.node)
+    }
+
     /// Returns the rule of the same lease and shard.
     fn rule_like(&self, other: &Lease) -> Option<&Lease> {
         self.leases.iter().find(|own| (&own.lease, own.shard) == (&other.lease, other.shard))
@@ -180,5 +194,31 @@ impl Lease {
     /// Returns the action that gives this lease a rule.
     fn set<'a>(&'a self, rule: &'a str) -> Action<'a> {
         Action::SetLease { lease: &self.lease, shard: self.shard.map(ShardId), rule }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the settings of members, each with its number and its host, of which some have shard 0 pinned.
+    fn settings(members: &[(u64, &str)], pinned: &[u64]) -> Settings {
+        let member = |one: &(u64, &str)| Member { node: one.0, address: one.1.into(), zone: String::new() };
+        let pins = pinned.iter().map(|&node| FixedHolder { shard: 0, node }).collect();
+        Settings { members: members.iter().map(member).collect(), pins, ..Settings::default() }
+    }
+
+    /// Regression test: a cluster that had grown with gaps was founded anew, and the advice pinned another host.
+    #[test]
+    fn a_pin_follows_its_host_to_its_new_number() {
+        let saved = settings(&[(1, "a"), (3, "b"), (4, "c")], &[3]);
+        let told = |members: &[(u64, &str)], pinned: &[u64]| {
+            saved.differences(&settings(members, pinned), |_| true, Tools::Commands).concat()
+        };
+        let renumbered = [(1, "a"), (2, "b"), (3, "c")];
+        assert!(told(&renumbered, &[]).ends_with("pin --shard 0 --node 2`"));
+        assert_eq!(told(&renumbered, &[2]), "");
+        assert!(told(&[(1, "x"), (3, "y")], &[]).ends_with("pin --shard 0 --node 3`"));
+        assert!(told(&[(1, "a"), (3, "c")], &[]).ends_with("no member now"));
     }
 }
