@@ -8,7 +8,7 @@ use ringway::admin::config::NodeConfig;
 use ringway::internal::RestoredFiles;
 use ringway::internal::restore::{ObjectsAnswer, ObjectsRequest};
 use ringway::status::{ClusterReport, PlacementReport};
-use ringway::{ChangeError, Digest, NewSegment, ShardId};
+use ringway::{Digest, NewSegment, ShardId};
 
 use crate::cli::access::secret;
 use crate::cli::client::endpoint::{Endpoint, PAGE, each_segment, repeated};
@@ -85,11 +85,11 @@ impl RestoreTarget for Target {
 
     fn restore_objects(&self, request: &ObjectsRequest) -> Result<ObjectsAnswer, NodeError> {
         match self.endpoint.patient().retry::<routes::RestoreObjects>(&routes::ObjectsBody(request.clone())) {
-            // A node of the last release lacks the route, and so its cluster lacks this level.
-            Err(error) if error.is_not_found() => {
-                let level = self.endpoint.retry::<routes::Members>(&routes::NoBody)?.level.supported + 1;
-                Err(NodeError::Refused(ChangeError::NeedsLevel { level }.to_string()))
-            }
+            // A node of the last release lacks the route.
+            Err(error) if error.is_not_found() => Err(NodeError::Refused(
+                "this node runs an older version; restore with the program of that version, or upgrade the node"
+                    .to_owned(),
+            )),
             answer => Ok(answer?),
         }
     }
