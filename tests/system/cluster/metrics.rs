@@ -124,7 +124,10 @@ impl Answer {
     fn has(&self, name: &str) -> bool {
         let of_histogram = ["_bucket", "_sum", "_count"].into_iter().filter_map(|end| name.strip_suffix(end));
         let is_histogram = |name: &str| self.families.get(name).is_some_and(|kind| kind == "histogram");
-        let is_listed = |kind: &&str| REFERENCE.contains(&format!("| `{name}` | {kind} |"));
+        let rows = || REFERENCE.lines().filter_map(|line| line.split_once(" | "));
+        let is_listed = |kind: &&str| {
+            rows().any(|(names, rest)| names.contains(&format!("`{name}`")) && rest.starts_with(kind))
+        };
         let is_whole = ["counter", "gauge"].iter().any(is_listed);
         is_whole || of_histogram.into_iter().any(is_histogram)
     }
