@@ -125,7 +125,7 @@ impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         let exit = match error.status {
             Some(401 | 403) => Exit::Auth,
-            // A script retries at this code, and the node may get another certificate.
+            // Scripts know this code for any request without an answer, also after a refused certificate.
             None | Some(503) => Exit::Unreachable,
             Some(400) => Exit::Usage,
             Some(_) => Exit::Failed,
