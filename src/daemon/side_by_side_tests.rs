@@ -17,7 +17,11 @@ fn any_port() -> SocketAddr {
 
 /// Opens a node that has no cluster.
 fn open(root: &Path) -> Engine {
-    let builder = Engine::builder().cluster(ClusterId([7; 16])).secret(&"07".repeat(32)).root(root).shards(1);
+    let builder = Engine::builder()
+        .cluster(ClusterId([7; 16]))
+        .secret(&"0123456789abcdef".repeat(4))
+        .root(root)
+        .shards(1);
     let cores = CoreConfig { slab_buffers: 8, ..CoreConfig::default() };
     builder.node(NodeId(1), any_port()).cores(cores).open().unwrap()
 }

@@ -108,7 +108,7 @@ fn only_the_promised_routes_need_less_than_the_full_token() {
 fn every_route_refuses_exactly_the_tokens_that_lack_its_right() {
     let node = Node::start();
     let own = admin_token(SECRET).expect("a secret");
-    let foreign = admin_token(&"f".repeat(64)).expect("a secret");
+    let foreign = admin_token(&"fedcba9876543210".repeat(4)).expect("a secret");
     let ended = limited_token(&own, TokenRight::Change, Some(1));
     let reader = limited_token(&own, TokenRight::Read, None);
     let full = limited_token(&own, TokenRight::Change, None);
