@@ -96,6 +96,9 @@ pub(super) trait Handled: Route + Sized {
     const HANDLER: Handler<Self>;
 }
 
+/// Function that answers the body of a member, or returns `None` for a route that is not passed on.
+type AnswerMember = fn(&Local<'_>, &[u8]) -> Option<Result<Answer, Refusal>>;
+
 /// Route without its types. Its functions take the bytes of the body or of the query.
 pub(super) struct Entry {
     pub(super) method: Method,
@@ -103,7 +106,7 @@ pub(super) struct Entry {
     pub(super) right: Right,
     pub(super) answer_client: fn(&Call<'_>, &[u8]) -> Result<Answer, Refusal>,
     /// Function that returns `None` if the route is never passed on.
-    pub(super) answer_member: fn(&Local<'_>, &[u8]) -> Option<Result<Answer, Refusal>>,
+    pub(super) answer_member: AnswerMember,
 }
 
 impl Entry {
