@@ -34,7 +34,8 @@ fn ends_whole(cluster: &mut Killed) {
     cluster.until_ready_at(PRESENT);
     cluster.until_whole();
     cluster.has_leases();
-    assert_eq!(NODES.map(|node| cluster.promise(node)), [PRESENT; 5]);
+    // A root that has promised the last release's level follows the cluster after a read barrier.
+    cluster.wait("all have promised", |cluster| NODES.map(|node| cluster.promise(node)) == [PRESENT; 5]);
     cluster.put("last", 1);
     cluster.expect_present_segments();
     cluster.until_whole();

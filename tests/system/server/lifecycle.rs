@@ -85,9 +85,8 @@ fn a_file_that_the_engine_has_changed_stays() {
     drop(nodes.remove(1));
     write(&fleet.segments(2), "table", b"the next version");
     let node = start(&fleet, 2);
-    until("the node reports the file", || {
-        node.engine().problems().iter().any(|problem| problem.kind == ProblemKind::FileChanged)
-    });
+    fleet.at_rest();
+    assert_eq!(read(&node, "table"), content(1, 100_000));
     assert_eq!(fs::read(fleet.segments(2).join("table")).expect("there"), b"the next version");
 }
 
