@@ -23,7 +23,7 @@ struct Site {
 
 impl Site {
     fn new(dir: PathBuf, first_port: u16) -> Self {
-        fs::create_dir(&dir).unwrap();
+        fs::create_dir(&dir).expect("made");
         Self { dir, first_port }
     }
 
@@ -40,7 +40,7 @@ impl Site {
     }
 
     fn run(&self, line: &str) -> Output {
-        self.command(line).stdin(Stdio::null()).output().unwrap()
+        self.command(line).stdin(Stdio::null()).output().expect("done")
     }
 
     #[track_caller]
@@ -70,15 +70,15 @@ impl Site {
             let report = json(&self.run("cluster shards -o json"));
             report["shards"]
                 .as_array()
-                .unwrap()
+                .expect("a list")
                 .iter()
-                .all(|shard| shard["replicas"].as_array().unwrap().len() == 2)
+                .all(|shard| shard["replicas"].as_array().expect("a list").len() == 2)
         });
     }
 
     /// Repeats a request while shards move, as clients do.
     fn request(&self, node: u16, line: &str, body: &[u8]) -> Reply {
-        let address = self.address(node, 2).parse().unwrap();
+        let address = self.address(node, 2).parse().expect("an address");
         let send =
             || Request { address, line, headers: Vec::new(), key: KEY, time: SystemTime::now() }.send(body);
         support::wait::until_some(line, || Some(send()).filter(|reply| reply.status < 500)).succeeded()
@@ -111,7 +111,7 @@ fn grow_and_lose(dir: &Path, first_port: u16) {
     }
     old.done("backup create ../backup");
     drop(nodes);
-    fs::remove_dir_all(&old.dir).unwrap();
+    fs::remove_dir_all(&old.dir).expect("removed");
 }
 
 /// The guide asked for the old configurations, which `join` had written onto the lost disks.
