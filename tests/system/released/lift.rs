@@ -35,7 +35,7 @@ fn ends_whole(cluster: &mut Killed) {
     cluster.until_whole();
     cluster.has_leases();
     // A root that has promised the last release's level follows the cluster after a read barrier.
-    cluster.wait("all have promised", |cluster| NODES.map(|node| cluster.promise(node)) == [PRESENT; 5]);
+    cluster.wait("all have promised", |_| NODES.map(|node| cluster.promise(node)) == [PRESENT; 5]);
     cluster.put("last", 1);
     cluster.expect_present_segments();
     cluster.until_whole();
