@@ -29,7 +29,6 @@ const FOR_COMMANDS: [&str; 15] = [
     "bin/",
     "daemon/admin/",
     "daemon/buckets/change.rs",
-    "daemon/buckets/plan.rs",
     "daemon/cuts/requests.rs",
     "daemon/cuts/runners.rs",
     "daemon/keys/change.rs",
@@ -40,6 +39,7 @@ const FOR_COMMANDS: [&str; 15] = [
     "flows/cuts/deletions.rs",
     "flows/cuts/land.rs",
     "flows/cuts/wait.rs",
+    "flows/restore/plan.rs",
     "s3/quota.rs",
 ];
 
@@ -80,7 +80,7 @@ fn refusal(line: &str) -> Option<String> {
         if !FILLED.contains(word) && !CHOSEN.contains(word) {
             return Some(format!("nothing puts in a value for {word}"));
         }
-        *word = "1";
+        *word = if *word == "NAME" { "lake" } else { "1" };
     }
     let program = grammar();
     let mut command = &program;
