@@ -28,17 +28,17 @@ fn failure(output: &Output, code: i32) -> Value {
 fn the_full_disk_of_a_node_is_the_kind_and_the_code_of_the_command() {
     let place = Place::new();
     let Some(disk) = Disk::in_memory(&place.root.join("node-1"), 64 << 10, 10_000) else { return };
+    let old = Store::found(1, "1");
+    old.done(1, "PUT /lake", b"");
+    old.put(1, "lake/table", 1, 7_000_000);
+    let backups = old.fleet.root.join("backups").display().to_string();
+    old.told(1, &format!("backup create {backups}"));
     let mut store = Store::prepare(Fleet::new(&place.root, &loopback(1)), "1");
     store.fleet.found();
-    store.fleet.retry_line(1, "bucket create lake");
     disk.fill_but(1);
-    let mut quota = 1 << 30;
-    let refusal = store.fleet.wait_some("the node notices its full disk", |fleet| {
-        quota += 1;
-        let output = fleet.run_json(1, &["bucket", "set", "lake", "--quota", &quota.to_string()]);
-        Some(output).filter(|output| !output.status.success())
-    });
-    assert_eq!(failure(&refusal, 5)["kind"], "disk_full");
+    let mut restore = store.fleet.command(1);
+    restore.args(["backup", "restore", &backups, "-o", "json", "--config"]).arg(store.fleet.config(1));
+    assert_eq!(failure(&restore.output().expect("it runs"), 5)["kind"], "disk_full");
     store.fleet.kill(1);
 }
 
