@@ -67,7 +67,7 @@ pub use rules::{CertificateFiles, Key, Keys, Rules, Settings, Tls};
 pub use server::{Server, return_memory_by};
 pub(crate) use wire::expiry::{ExpiryRule, ExpiryRules};
 pub(crate) use wire::names::record_of;
-pub use wire::names::{check_bucket, key_of, place_of};
+pub use wire::names::{check_bucket, key_of};
 
 /// Released target of the log events of this folder.
 pub(crate) const LOG_TARGET: &str = "ringway::daemon::s3";

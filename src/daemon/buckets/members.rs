@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::change::{self, BucketChange};
 use super::messages::RestoreStep;
 use super::{job, list};
+use crate::base::buckets::place_of;
 use crate::base::ids::{Nanos, NodeId, ShardId, UnixNanos};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Answer, Refusal, conflict, invalid, not_found, parse, unavailable};
@@ -15,7 +16,7 @@ use crate::handles::buckets::{LocalBuckets, live_versions};
 use crate::handles::engine::Engine;
 use crate::handles::repeat::repeat;
 use crate::handles::shard::Shard;
-use crate::s3::{self, place_of};
+use crate::s3;
 use crate::shard::types::error::LocateError;
 use crate::uring::block_on;
 

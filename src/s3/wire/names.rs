@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use super::error::{Code, Result};
 pub(crate) use crate::base::buckets::BUCKET_RECORDS as RECORDS;
-pub use crate::base::buckets::place_of;
+pub(crate) use crate::base::buckets::place_of;
 
 /// Name of the file that stands for a key which ends with `/`.
 pub(crate) const FOLDER_MARKER: &str = ".ringway-folder";

@@ -13,7 +13,7 @@ use ringway::admin::trash::{
     UnaskedNode,
 };
 use ringway::internal::RemoteReason;
-use ringway::internal::buckets::bucket_of;
+use ringway::internal::buckets::{bucket_of, place_of};
 use ringway::internal::with_folders;
 use ringway::status::TrashStatus;
 use ringway::{Digest, ErrorKind, SegmentId, ShardId};
@@ -28,7 +28,6 @@ use crate::cli::process::output::{Output, bytes, count, list as numbers, print, 
 use crate::daemon::{
     StatusReport, TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody, routes,
 };
-use crate::s3::place_of;
 
 /// Time to wait for a node that restores or empties. It answers when it has done all.
 const WORK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
