@@ -149,7 +149,7 @@ impl Action<'_> {
             Self::UpdateFile => "`ringway repair --shard N --update PATH`".to_owned(),
             Self::DeleteFile => "`ringway delete --shard N PATH`".to_owned(),
             Self::CreateBackup => "`ringway backup create DIR`".to_owned(),
-            Self::RestoreBucket => "`ringway bucket restore NAME`".to_owned(),
+            Self::RestoreBucket => "`ringway bucket restore NAME --at TIME`".to_owned(),
             Self::ListDeletions(shard) => format!("`ringway deletions list --shard {shard}`"),
             Self::ConfirmDeletions => "`ringway deletions confirm --shard N`".to_owned(),
             Self::RestoreMissingFiles | Self::DiscardDeletions => {

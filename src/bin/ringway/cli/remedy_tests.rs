@@ -21,7 +21,7 @@ const SIGNS: [&str; 7] = [
 /// Values that the list of problems puts in.
 const FILLED: [&str; 3] = ["N", "PATH", "FILE"];
 /// Values that only the operator knows.
-const CHOSEN: [&str; 7] = ["CONFIG", "DIR", "ZONE", "NODE", "COMMAND", "ID", "NAME"];
+const CHOSEN: [&str; 8] = ["CONFIG", "DIR", "ZONE", "NODE", "COMMAND", "ID", "NAME", "TIME"];
 /// File of the actions, which read as commands or as calls.
 const ACTIONS: &str = "base/problems/action.rs";
 /// Beginnings of the paths whose texts only a command gets. A quota too exists only by a command.
@@ -80,7 +80,11 @@ fn refusal(line: &str) -> Option<String> {
         if !FILLED.contains(word) && !CHOSEN.contains(word) {
             return Some(format!("nothing puts in a value for {word}"));
         }
-        *word = if *word == "NAME" { "lake" } else { "1" };
+        *word = match *word {
+            "NAME" => "lake",
+            "TIME" => "@1700000000",
+            _ => "1",
+        };
     }
     let program = grammar();
     let mut command = &program;
