@@ -213,7 +213,7 @@ fn slow_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty
         scene.tells(ProblemKind::LeaseVacant, "nodes 1, 2 have files")?;
         let unnamed =
             scene.ask(|engine| engine.admin().hand_shard_lease_over(SHARD, WRITER, None, secs(5)))?;
-        assert!(unnamed.is_err_and(|why| why.to_string().contains("--to 2`")));
+        assert!(unnamed.is_err_and(|why| why.to_string().contains("to node 2")));
         assert!(scene.hand_over(4, secs(5))?.is_err_and(|why| why.to_string().contains("no section")));
         assert_eq!(scene.hand_over(3, secs(5))?, Ok(()));
         scene.gets(3, secs(1))?;
