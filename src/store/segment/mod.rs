@@ -1,7 +1,7 @@
 //! Immutable segment files of one shard on this disk. [`Store`] is the sum of the parts that keep them.
 //!
 //! Each part is one folder, with one type that owns its state. A part holds and calls only parts in earlier rows.
-//! It holds the first five as one [`Base`]. `open` builds the parts. The other files of this folder have the types that
+//! [`Base`] joins the first five parts. `open` builds the parts. The other files of this folder have the types that
 //! all parts share.
 //!
 //! | folder | type | work |
