@@ -2,7 +2,7 @@
 
 use super::elsewhere::{self, Wanted};
 use super::endpoint::{Call, Local};
-use super::formats::{AnswerFormat, BodyFormat};
+use super::formats::{AnswerFormat, BodyFormat, Received};
 use crate::base::ids::{NodeId, ShardId};
 use crate::daemon::http::{Answer, Refusal};
 use crate::handles::engine::Engine;
@@ -97,14 +97,14 @@ pub(super) trait Handled: Route + Sized {
 }
 
 /// Function that answers the body of a member, or returns `None` for a route that is not passed on.
-type AnswerMember = fn(&Local<'_>, &[u8]) -> Option<Result<Answer, Refusal>>;
+type AnswerMember = fn(&Local<'_>, &Received) -> Option<Result<Answer, Refusal>>;
 
 /// Route without its types. Its functions take the bytes of the body or of the query.
 pub(super) struct Entry {
     pub(super) method: Method,
     pub(super) path: &'static str,
     pub(super) right: Right,
-    pub(super) answer_client: fn(&Call<'_>, &[u8]) -> Result<Answer, Refusal>,
+    pub(super) answer_client: fn(&Call<'_>, &Received) -> Result<Answer, Refusal>,
     /// Function that returns `None` if the route is never passed on.
     pub(super) answer_member: AnswerMember,
 }
@@ -131,7 +131,7 @@ pub(crate) trait Visitor {
     );
 }
 
-fn answer_client<R: Handled>(call: &Call<'_>, bytes: &[u8]) -> Result<Answer, Refusal> {
+fn answer_client<R: Handled>(call: &Call<'_>, bytes: &Received) -> Result<Answer, Refusal> {
     let body = R::Body::decode(bytes)?;
     let local = call.local();
     match R::HANDLER {
@@ -153,7 +153,7 @@ fn answer_client<R: Handled>(call: &Call<'_>, bytes: &[u8]) -> Result<Answer, Re
     }
 }
 
-fn answer_member<R: Handled>(local: &Local<'_>, bytes: &[u8]) -> Option<Result<Answer, Refusal>> {
+fn answer_member<R: Handled>(local: &Local<'_>, bytes: &Received) -> Option<Result<Answer, Refusal>> {
     match R::HANDLER {
         Handler::Here(_) | Handler::OwnCopy(..) => None,
         Handler::AnyHolder(_, handle) | Handler::Chosen(_, handle) => {

@@ -5,12 +5,14 @@
 //! buckets and keys arrive here too.
 
 use std::io;
+use std::mem::take;
 use std::thread::{self, Builder, ScopedJoinHandle};
 use std::time::Duration;
 
 use super::declaration::Route;
 use super::endpoint::{Local, split_target};
 use super::formats::AnswerFormat;
+use super::formats::Received;
 use super::placement;
 use super::routes::TABLE;
 use super::views::Views;
@@ -190,11 +192,12 @@ fn serve_until_stopped(engine: &Engine, views: &Views, signal: &JobSignal) {
     });
 }
 
-fn answer(engine: &Engine, views: &Views, request: EngineRequest) {
-    if let Some(answer) = block_on(restore::answer_member(engine, &request.bytes)) {
+fn answer(engine: &Engine, views: &Views, mut request: EngineRequest) {
+    let bytes = Received::from(take(&mut request.bytes));
+    if let Some(answer) = block_on(restore::answer_member(engine, &bytes)) {
         return request.answer(answer);
     }
-    let passed = serde_json::from_slice(&request.bytes).map_err(|error| invalid(error.to_string()));
+    let passed = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()));
     let local = Local { engine, views, is_passed_on: true };
     request.answer(encoded(passed.and_then(|passed| answer_member(&local, &passed))));
 }
@@ -213,9 +216,9 @@ fn answer_member(local: &Local<'_>, passed: &PassedOn) -> Result<Answer, Refusal
             Ok(Answer::json(200, serde_json::to_string(&merged).expect("runs serialise")))
         }
         _ => {
-            let text = if query.is_empty() { body } else { query };
+            let text = Received::copy_from_slice(if query.is_empty() { body } else { query }.as_bytes());
             let mut routes = TABLE.iter().filter(|route| route.path == path);
-            let answer = routes.find_map(|route| (route.answer_member)(local, text.as_bytes()));
+            let answer = routes.find_map(|route| (route.answer_member)(local, &text));
             answer.unwrap_or_else(|| Err(not_found(format!("{path} is not passed on between members"))))
         }
     }

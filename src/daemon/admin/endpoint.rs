@@ -96,7 +96,7 @@ impl Shared {
         let Self { engine, access, views, gatherer } = self;
         (route.answer_client)(
             &Call { engine, access, gatherer, views, is_private: request.is_private() },
-            &bytes,
+            &bytes.into(),
         )
     }
 }

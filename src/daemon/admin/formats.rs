@@ -9,6 +9,9 @@ use crate::daemon::metrics;
 use crate::daemon::page::PAGE_TYPE;
 use crate::flows::restore::ObjectsRequest;
 
+/// Bytes that a client has sent. A body may keep a part of them without a copy.
+pub(super) type Received = bytes::Bytes;
+
 /// Format of the body of a `POST`, or of the query of a `GET`.
 pub trait BodyFormat: Sized {
     /// Value of the header `Content-Type`.
@@ -18,7 +21,7 @@ pub trait BodyFormat: Sized {
     fn encode(&self) -> Result<Vec<u8>, serde_json::Error>;
 
     /// Reads the bytes that a client has sent.
-    fn decode(bytes: &[u8]) -> Result<Self, Refusal>;
+    fn decode(bytes: &Received) -> Result<Self, Refusal>;
 }
 
 /// Format of an answer.
@@ -38,7 +41,7 @@ impl<T: Serialize + DeserializeOwned> BodyFormat for T {
         serde_json::to_vec(self)
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
+    fn decode(bytes: &Received) -> Result<Self, Refusal> {
         serde_json::from_slice(bytes).map_err(|error| invalid(error.to_string()))
     }
 }
@@ -63,7 +66,7 @@ impl BodyFormat for NoBody {
         Ok(Vec::new())
     }
 
-    fn decode(_: &[u8]) -> Result<Self, Refusal> {
+    fn decode(_: &Received) -> Result<Self, Refusal> {
         Ok(Self)
     }
 }
@@ -78,7 +81,7 @@ impl BodyFormat for ObjectsBody {
         Ok(self.0.to_bytes())
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
+    fn decode(bytes: &Received) -> Result<Self, Refusal> {
         ObjectsRequest::from_bytes(bytes).map(Self).map_err(|error| invalid(error.to_string()))
     }
 }

@@ -157,7 +157,7 @@ fn a_refusal_has_its_kind_and_another_method_is_told_the_allowed_ones() {
 fn a_member_can_ask_only_for_the_routes_that_the_last_release_passes_on() {
     let node = Node::start();
     let local = Local { engine: &node.engine, views: &Views::default(), is_passed_on: true };
-    let passed_on = TABLE.iter().filter(|route| (route.answer_member)(&local, b"").is_some());
+    let passed_on = TABLE.iter().filter(|route| (route.answer_member)(&local, &"".into()).is_some());
     let posts =
         ["/v1/chunks", "/v1/content", "/v1/tail", "/v1/tail-restore", "/v1/trash/restore", "/v1/view"];
     let (of_get, of_post): (Vec<_>, Vec<_>) = passed_on.partition(|route| route.method == Method::Get);

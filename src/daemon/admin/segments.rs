@@ -3,7 +3,7 @@
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::current::become_current;
-use super::formats::BodyFormat;
+use super::formats::{BodyFormat, Received};
 use super::health::{self, SegmentRows};
 use crate::base::ids::ShardId;
 use crate::daemon::http::{Refusal, invalid, not_found, unavailable};
@@ -38,7 +38,7 @@ impl BodyFormat for SegmentsQuery {
         Ok(format!("shard={shard}&limit={limit}{}{stale}", after.unwrap_or_default()).into_bytes())
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
+    fn decode(bytes: &Received) -> Result<Self, Refusal> {
         let text = String::from_utf8_lossy(bytes);
         let mut query = Self { shard: 0, after: None, limit: 1000, stale: false };
         for (key, value) in text.split('&').filter_map(|pair| pair.split_once('=')) {
@@ -74,12 +74,12 @@ mod tests {
         let query = SegmentsQuery { shard: 7, after: Some("a b/ü&+=%".to_owned()), limit: 3, stale: false };
         let text = query.encode().expect("plain values");
         assert_eq!(text, b"shard=7&limit=3&after=a%20b/%C3%BC%26%2B%3D%25");
-        assert_eq!(SegmentsQuery::decode(&text).ok(), Some(query));
+        assert_eq!(SegmentsQuery::decode(&text.into()).ok(), Some(query));
         let usual = SegmentsQuery { shard: 0, after: Some("a+b".to_owned()), limit: 1000, stale: true };
-        assert_eq!(SegmentsQuery::decode(b"after=a+b&stale=true").ok(), Some(usual));
+        assert_eq!(SegmentsQuery::decode(&"after=a+b&stale=true".into()).ok(), Some(usual));
         for wrong in ["after=%ff", "shard=-1", "limit=many", "stale=1", "other=1"] {
             assert_eq!(
-                SegmentsQuery::decode(wrong.as_bytes()).err().map(|refusal| refusal.status),
+                SegmentsQuery::decode(&wrong.into()).err().map(|refusal| refusal.status),
                 Some(400),
                 "{wrong}"
             );

@@ -90,7 +90,7 @@ impl Request {
 
     async fn receive(&mut self) -> Result<Vec<u8>, Refusal> {
         let mut deadline = self.permit.accepted() + REQUEST_TIME;
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(self.body.size_hint().lower() as usize);
         while let Some(frame) = timeout_at(deadline, self.body.frame()).await.map_err(|_| late())? {
             let frame = frame.map_err(|_| Refusal::new(400, "the body is shorter than its length"))?;
             let data = frame.into_data().unwrap_or_default();

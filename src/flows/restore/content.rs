@@ -46,7 +46,7 @@ pub(crate) enum LoadError {
 impl Incoming {
     pub(crate) async fn begin(shard: &Shard, version: &BucketVersion) -> Result<Self, ChangeError> {
         let sink = match version.bytes {
-            ..=MEMORY_BYTES_MAX => Sink::Memory(Vec::new()),
+            bytes @ ..=MEMORY_BYTES_MAX => Sink::Memory(Vec::with_capacity(bytes as usize)),
             bytes => Sink::Stream(PutStream::begin(shard, Some(bytes)).await?),
         };
         Ok(Self {
@@ -59,12 +59,14 @@ impl Incoming {
     }
 
     /// Adds the next bytes.
-    pub(crate) async fn write(&mut self, piece: Vec<u8>) -> Result<(), ChangeError> {
-        self.received_bytes += piece.len() as u64;
-        self.hasher.update(&piece);
+    pub(crate) async fn write(
+        &mut self,
+        piece: impl AsRef<[u8]> + Send + 'static,
+    ) -> Result<(), ChangeError> {
+        self.received_bytes += piece.as_ref().len() as u64;
+        self.hasher.update(piece.as_ref());
         match &mut self.sink {
-            Sink::Memory(bytes) if bytes.is_empty() => *bytes = piece,
-            Sink::Memory(bytes) => bytes.extend_from_slice(&piece),
+            Sink::Memory(bytes) => bytes.extend_from_slice(piece.as_ref()),
             Sink::Stream(stream) => stream.write(vec![piece]).await?,
         }
         Ok(())

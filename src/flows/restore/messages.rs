@@ -3,6 +3,7 @@
 //! The first request lists the objects, and its answer has a result for each that needs no bytes. The further requests
 //! bring the contents of the others, in order. Each answer has the results that are new.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::base::error::{Classified, ErrorKind};
@@ -29,7 +30,7 @@ pub struct ObjectsRequest {
     pub is_last: bool,
     /// Bytes of the pieces. They follow the JSON text, after a line break.
     #[serde(skip)]
-    pub content: Vec<u8>,
+    pub content: Bytes,
 }
 
 /// Object of a backup.
@@ -131,10 +132,10 @@ impl ObjectsRequest {
     ///
     /// # Errors
     /// The first line is no such request.
-    pub fn from_bytes(bytes: &[u8]) -> serde_json::Result<Self> {
+    pub fn from_bytes(bytes: &Bytes) -> serde_json::Result<Self> {
         let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
         let head = serde_json::from_slice(parts.next().unwrap_or_default())?;
-        Ok(Self { content: parts.next().unwrap_or_default().to_vec(), ..head })
+        Ok(Self { content: bytes.slice_ref(parts.next().unwrap_or_default()), ..head })
     }
 
     /// Returns the request as one line of JSON, followed by its content.

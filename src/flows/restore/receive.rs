@@ -152,7 +152,7 @@ impl Receiver {
                     (step, incoming)
                 }
             };
-            incoming.write(bytes.to_vec()).await?;
+            incoming.write(request.content.slice_ref(bytes)).await?;
             if incoming.missing_bytes() > 0 {
                 self.open = Some((piece.object, step, incoming));
             } else if let Some(payload) = incoming.finish() {

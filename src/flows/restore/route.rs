@@ -39,8 +39,8 @@ pub async fn restore_objects(engine: &Engine, request: &ObjectsRequest) -> Objec
 
 /// Answers a request of another member. Returns `None` if the request is not one of a transfer.
 #[cfg(feature = "server")]
-pub(crate) async fn answer_member(engine: &Engine, bytes: &[u8]) -> Option<Vec<u8>> {
-    let request = ObjectsRequest::from_bytes(bytes.strip_prefix(MAGIC)?).ok()?;
+pub(crate) async fn answer_member(engine: &Engine, bytes: &bytes::Bytes) -> Option<Vec<u8>> {
+    let request = ObjectsRequest::from_bytes(&bytes.slice_ref(bytes.strip_prefix(MAGIC)?)).ok()?;
     let answer = receive_here(engine, &request).await;
     Some([MAGIC, &serde_json::to_vec(&answer).expect("plain values serialise")].concat())
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::mem::take;
 
+use bytes::BytesMut;
+
 use super::messages::{ObjectPiece, ObjectResult, ObjectsAnswer, ObjectsRequest, SavedObject, TransferStop};
 use crate::base::limits::ENTRY_BYTES_MAX;
 
@@ -24,6 +26,8 @@ const _: () = assert!(8 * TEXT_BYTES + OBJECTS_MAX * OBJECT_BYTES < ENTRY_BYTES_
 pub struct Transfer {
     /// Next request.
     request: ObjectsRequest,
+    /// Content of the next request. Its memory serves all requests.
+    content: BytesMut,
     /// Result of each object that has one, by its position. The error is that of reading its content.
     pub results: BTreeMap<usize, io::Result<ObjectResult>>,
 }
@@ -34,6 +38,7 @@ impl Transfer {
     pub fn new(shard: u32, name: String) -> Self {
         Self {
             request: ObjectsRequest { shard, transfer: name, ..ObjectsRequest::default() },
+            content: BytesMut::new(),
             results: BTreeMap::new(),
         }
     }
@@ -50,8 +55,7 @@ impl Transfer {
         mut ask: impl AsyncFnMut(&ObjectsRequest) -> Result<ObjectsAnswer, E>,
     ) -> Result<Option<TransferStop>, E> {
         self.request.objects = objects.to_vec();
-        let answer = ask(&self.request).await?;
-        let stop = self.note(answer);
+        let stop = self.exchange(&mut ask).await?;
         if stop.is_some() || self.results.len() == objects.len() {
             return Ok(stop);
         }
@@ -71,11 +75,10 @@ impl Transfer {
                     self.results.insert(position, Err(error));
                     break;
                 }
-                if self.request.content.len() == CONTENT_BYTES_MAX {
-                    let answer = ask(&self.request).await?;
-                    if let Some(stop) = self.note(answer) {
-                        return Ok(Some(stop));
-                    }
+                if self.content.len() == CONTENT_BYTES_MAX
+                    && let Some(stop) = self.exchange(&mut ask).await?
+                {
+                    return Ok(Some(stop));
                 }
                 if content.limit() == 0 {
                     break;
@@ -83,13 +86,12 @@ impl Transfer {
             }
         }
         self.request.is_last = true;
-        let answer = ask(&self.request).await?;
-        Ok(self.note(answer))
+        self.exchange(&mut ask).await
     }
 
     /// Adds as much of a content to the request as that has room for.
     fn add_piece(&mut self, object: usize, content: &mut io::Take<impl Read>) -> io::Result<()> {
-        let buffer = &mut self.request.content;
+        let buffer = &mut self.content;
         let before = buffer.len();
         let bytes = content.limit().min((CONTENT_BYTES_MAX - before) as u64) as usize;
         buffer.resize(before + bytes, 0);
@@ -98,20 +100,22 @@ impl Transfer {
         Ok(())
     }
 
-    /// Takes the results of an answer, and empties the request for its next use.
-    fn note(&mut self, answer: ObjectsAnswer) -> Option<TransferStop> {
+    /// Sends the request, takes the results of its answer, and begins the next one.
+    async fn exchange<E>(
+        &mut self,
+        ask: &mut impl AsyncFnMut(&ObjectsRequest) -> Result<ObjectsAnswer, E>,
+    ) -> Result<Option<TransferStop>, E> {
+        self.request.content = self.content.split().freeze();
+        let answer = ask(&self.request).await?;
         self.results.extend(answer.results.into_iter().map(|result| (result.object, Ok(result))));
-        let mut content = take(&mut self.request.content);
-        content.clear();
         self.request = ObjectsRequest {
             shard: self.request.shard,
             transfer: take(&mut self.request.transfer),
             number: self.request.number + 1,
             node: Some(answer.node),
-            content,
             ..ObjectsRequest::default()
         };
-        answer.stop
+        Ok(answer.stop)
     }
 }
 

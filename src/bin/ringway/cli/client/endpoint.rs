@@ -59,7 +59,7 @@ const FROZEN_TIME: Duration = Duration::from_secs(1);
 struct Request {
     /// Path and query.
     target: String,
-    body: Option<Vec<u8>>,
+    body: Option<Arc<Vec<u8>>>,
     media_type: &'static str,
     /// Right of its token.
     right: TokenRight,
@@ -343,7 +343,7 @@ impl Endpoint {
         let right = if R::RIGHT == Right::Full { TokenRight::Change } else { TokenRight::Read };
         match self.ask(&Request {
             target,
-            body,
+            body: body.map(Arc::new),
             media_type: R::Body::MEDIA_TYPE,
             right,
             is_change: R::EFFECT != Effect::Question,
