@@ -1,6 +1,7 @@
 //! Restores the objects of a backup by transfers, which reach their shard on any node.
 
 use std::io;
+use std::mem::replace;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use super::restore::Restore;
 use super::target::RestoreTarget;
 use crate::base::backoff::Backoff;
 use crate::base::ids::ShardId;
+use crate::base::log_target;
 use crate::flows::restore::{
     ObjectOutcome, ObjectResult, SavedObject, StopKind, Transfer, TransferStop, transfer_len,
 };
@@ -21,6 +23,8 @@ use crate::uring::block_on;
 
 /// Time for which failed transfers are retried while none brings an object. A shard elects a leader or moves in less.
 const RETRY_TIME: Duration = Duration::from_secs(30);
+/// Longest delay between two transfers. A restore that has reached it says why it waits.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// Objects that only another node may put, whose program takes no transfers.
 pub(super) struct Unsent<'e> {
@@ -57,7 +61,8 @@ impl Restore<'_> {
         mut entries: Vec<&'e Entry>,
     ) -> Result<Option<Unsent<'e>>, BackupError> {
         let mut failing_since = None;
-        let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+        let mut backoff = Backoff::new(Duration::from_millis(50), RETRY_DELAY_MAX);
+        let mut has_warned = false;
         loop {
             let before = entries.len();
             let stop = self.transfer(target, shard, &mut entries)?;
@@ -72,7 +77,11 @@ impl Restore<'_> {
                 StopKind::Unavailable
                     if failing_since.get_or_insert_with(Instant::now).elapsed() < RETRY_TIME =>
                 {
-                    sleep(backoff.next_delay());
+                    let delay = backoff.next_delay();
+                    if delay == RETRY_DELAY_MAX && !replace(&mut has_warned, true) {
+                        tracing::warn!(target: log_target::ENGINE, %shard, "the restore retries: {why}");
+                    }
+                    sleep(delay);
                 }
                 StopKind::Unavailable => return Err(NodeError::Unavailable(why).into()),
                 StopKind::DiskFull => return Err(NodeError::DiskFull(why).into()),
