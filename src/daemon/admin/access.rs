@@ -8,6 +8,7 @@ use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 
 use super::declaration::Right;
+use crate::base::error::Error;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Answer, ErrorBody, Refusal, conflict, json, unavailable};
 use crate::embed::token::{TokenError, TokenRight};
@@ -49,7 +50,7 @@ pub struct AdminRules {
     pub s3: Option<Arc<Offer>>,
 }
 
-type Reload = Box<dyn Fn() -> Result<ReloadReport, String> + Send + Sync>;
+type Reload = Box<dyn Fn() -> Result<ReloadReport, Error> + Send + Sync>;
 
 /// Access to the endpoint.
 #[derive(Default)]
@@ -80,7 +81,7 @@ impl AdminAccess {
     /// Reads the configuration again.
     pub(super) fn reload(&self) -> Result<ReloadReport, Refusal> {
         let reload = self.reload.get().ok_or_else(|| unavailable("the node is starting"))?;
-        reload().map_err(|why| conflict(format!("nothing was changed: {why}")))
+        reload().map_err(|error| conflict(error.context("nothing was changed")))
     }
 
     /// Checks that the header `Authorization` gives a right, and returns the answer to a request that lacks it.

@@ -1,7 +1,10 @@
 //! Changes of a manifest, as the command line sends them.
 
+use std::fs;
+
 use serde::{Deserialize, Serialize};
 
+use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::{Nanos, ShardId};
 use crate::daemon::http::{Empty, Refusal, conflict, declined, invalid, not_found, unavailable};
 use crate::daemon::watch;
@@ -143,10 +146,8 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
             .extend(paths.iter().zip(there).filter(|(_, there)| !there).map(|(path, _)| (*path).to_owned()));
     }
     if args.strict && !absent.is_empty() {
-        return Err(conflict(format!(
-            "nothing was deleted, as these are not registered: {}",
-            absent.join(", ")
-        )));
+        let why = format!("nothing was deleted, as these are not registered: {}", absent.join(", "));
+        return Err(conflict(Error::new(ErrorKind::NotFound, why)));
     }
     let committed = shard.batch(changes, options).wait().map_err(refused)?;
     Ok(ChangeReport::new(&committed, absent))
@@ -185,12 +186,19 @@ pub(super) fn restored(engine: &Engine, files: &RestoredFiles) -> Result<Empty, 
 /// Returns the refusal of a batch with these paths. One about a path says where the node has looked.
 pub(super) fn refusal_in(shard: &Shard, error: ChangeError, paths: &[&str]) -> Refusal {
     let is_about_path = matches!(error, ChangeError::File { .. } | ChangeError::Path { .. });
+    // `ChangeError::File` has its cause as a text only, so the kernel is asked again.
+    let unreached = if let ChangeError::File { path, .. } = &error {
+        fs::symlink_metadata(shard.directory().join(path)).err()
+    } else {
+        None
+    };
     let refusal = refusal(error, paths);
     if !is_about_path {
         return refusal;
     }
     let why = format!("{refusal}; name files relative to {} on the node", shard.directory().display());
-    refusal.reworded(why)
+    let status = refusal.status;
+    unreached.map_or(refusal, |cause| Refusal::new(status, cause)).reworded(why)
 }
 
 /// Returns the refusal of a batch with these paths.

@@ -153,7 +153,7 @@ pub fn wait(engine: &Engine, args: &WaitBody) -> Result<WaitReport, Refusal> {
 fn inside(directory: &Path, given: &str) -> Result<String, Refusal> {
     let whole = directory.join(given);
     let real = |folder: &Path| {
-        folder.canonicalize().map_err(|error| conflict(format!("{given:?} is in no cut: {error}")))
+        folder.canonicalize().map_err(|error| conflict(error).context(format!("{given:?} is in no cut")))
     };
     let outside =
         || conflict(format!("{given:?} is no file below {}, so no cut has it", directory.display()));

@@ -107,9 +107,7 @@ impl Parts {
         );
         let running = parts.running.insert(Arc::new(running));
         let reloaded = Arc::downgrade(running);
-        access.on_reload(Box::new(move || {
-            reloaded.upgrade().ok_or("the node is stopping")?.reload().map_err(|error| error.to_string())
-        }));
+        access.on_reload(Box::new(move || reloaded.upgrade().ok_or(NoAnswer::Stopped)?.reload()));
         parts.renewal = Some(Arc::clone(running).renew()?);
         parts.jobs.extend(names::follow(engine.clone(), loaded.names)?);
         let tools = Tools::of_node(loaded.admin.is_some());

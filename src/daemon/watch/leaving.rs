@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::deletions::Directory;
+use crate::base::error::{Error, ErrorKind};
 use crate::handles::engine::Engine;
 
 /// Quiet time while the node is about to leave. A file that has just landed is still told from the engine's.
@@ -22,8 +23,8 @@ pub(super) struct Leaving(Mutex<State>);
 #[derive(Default, Clone)]
 struct State {
     asked: Option<Instant>,
-    /// Beginning of the last check, and what it has left unregistered.
-    answer: Option<(Instant, Option<String>)>,
+    /// Beginning of the last check, and what it has left unregistered, with the kind of the cause.
+    answer: Option<(Instant, Option<Error>)>,
 }
 
 impl Leaving {
@@ -31,7 +32,7 @@ impl Leaving {
         self.with(|state| state.asked.is_some_and(|at| at.elapsed() < QUIET_TTL))
     }
 
-    pub(super) fn answer(&self, began: Instant, unregistered: Option<String>) {
+    pub(super) fn answer(&self, began: Instant, unregistered: Option<Error>) {
         self.with(|state| state.answer = Some((began, unregistered)));
     }
 
@@ -41,7 +42,7 @@ impl Leaving {
 }
 
 /// Waits until no watched directory has a file that is not registered. Names one when the time is over.
-pub fn register_closed_files(engine: &Engine, timeout: Duration) -> Result<(), String> {
+pub fn register_closed_files(engine: &Engine, timeout: Duration) -> Result<(), Error> {
     let began = Instant::now();
     let directories = Directory::all(engine);
     directories.values().for_each(|directory| directory.leaving.with(|state| state.asked = Some(began)));
@@ -52,11 +53,15 @@ pub fn register_closed_files(engine: &Engine, timeout: Duration) -> Result<(), S
                 Some(None) => break,
                 _ if began.elapsed() < timeout => thread::sleep(POLL_INTERVAL),
                 Some(Some(what)) => {
-                    return Err(format!(
+                    let why = format!(
                         "{what} of shard {shard} is not registered; stop its engine, or see `ringway status`"
-                    ));
+                    );
+                    return Err(what.with_message(why));
                 }
-                None => return Err(format!("the node still registers the files of shard {shard}")),
+                None => {
+                    let why = format!("the node still registers the files of shard {shard}");
+                    return Err(Error::new(ErrorKind::Unavailable, why));
+                }
             }
         }
     }

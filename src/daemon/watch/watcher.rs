@@ -20,6 +20,7 @@ use super::problems::{EXCLUDE, change_failed, not_registered, nothing_registered
 use super::records::{HeldRecord, Memory, memory_file};
 use super::scan::{Modes, Scan, Scanner, changed_at};
 use crate::base::config::NodeConfig;
+use crate::base::error::{Classified, Error, ErrorKind};
 use crate::base::ids::ShardId;
 use crate::base::job::Job;
 use crate::base::problems::{Problem, ProblemReporter};
@@ -212,6 +213,7 @@ impl Watcher {
         let is_elsewhere = matches!(open, Err(ShardError::Elsewhere(_)));
         let mut problems = Vec::new();
         let mut unregistered = (!is_elsewhere).then(|| "the directory".to_owned());
+        let mut cause = ErrorKind::Conflict;
         let scanned_at = SystemTime::now();
         let mut has_news = None;
         self.is_settled = false;
@@ -236,6 +238,7 @@ impl Watcher {
             let compared = self.compare(&scan);
             self.tell_doubts(&scan);
             let is_compared = compared.is_ok();
+            cause = compared.as_ref().err().map_or(cause, Classified::kind);
             let new = Vec::from_iter(
                 scan.files.iter().filter(|(path, found)| self.is_new(path, **found)).map(|(path, _)| path),
             );
@@ -260,7 +263,7 @@ impl Watcher {
         }
         problems.extend(self.damage.problems());
         if is_leaving {
-            self.directory.leaving.answer(began, unregistered);
+            self.directory.leaving.answer(began, unregistered.map(|what| Error::new(cause, what)));
         }
         Some(problems)
     }

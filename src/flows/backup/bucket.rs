@@ -54,7 +54,7 @@ pub fn saved_bucket(
             "{}: no backup{early} has the bucket {bucket:?}; see `ringway backup list`",
             backups.dir.display()
         );
-        return Err(BackupError::Request { why });
+        return Err(BackupError::NotFound { why });
     };
     let mut saved = SavedBucket {
         backup: backup.name.clone(),

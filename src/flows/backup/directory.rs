@@ -74,7 +74,7 @@ impl Backups {
                 let why =
                     advice!("no backups are here; {} makes the first one", Action::CreateBackup.or_call())
                         .text(Tools::Commands);
-                Err(BackupError::Request { why: format!("{}: {why}", dir.display()) })
+                Err(BackupError::NotFound { why: format!("{}: {why}", dir.display()) })
             }
         }
     }

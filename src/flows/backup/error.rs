@@ -63,6 +63,12 @@ pub enum BackupError {
         #[source]
         error: io::Error,
     },
+    /// The directory has no backups, or not the one that was asked for.
+    #[error("{why}")]
+    NotFound {
+        /// Reason, and what to do.
+        why: String,
+    },
 }
 
 impl Classified for BackupError {
@@ -74,6 +80,7 @@ impl Classified for BackupError {
             Self::Incomplete(_) => ErrorKind::Incomplete,
             Self::Damaged(_) => ErrorKind::Damaged,
             Self::NoShard(_) => ErrorKind::Unavailable,
+            Self::NotFound { .. } => ErrorKind::NotFound,
             Self::Url { .. } => ErrorKind::InvalidInput,
             Self::Unusable { .. } => ErrorKind::Config,
             Self::Request { .. } | Self::Busy { .. } => ErrorKind::Conflict,

@@ -645,7 +645,7 @@ fn choose(backups: &Backups, options: &RestoreOptions) -> Result<(Backup, Restor
         let is_meant = |note: &&BackupNote| options.backup.as_ref().is_none_or(|name| *name == note.backup);
         return Err(match unreadable.iter().rfind(is_meant) {
             Some(note) => BackupError::unusable(&backups.dir, note),
-            None => BackupError::Request {
+            None => BackupError::NotFound {
                 why: format!(
                     "{}: there is no such backup; `ringway backup list` names them",
                     options

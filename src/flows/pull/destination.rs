@@ -12,6 +12,7 @@ use super::listing::Boxed;
 use super::other_file_systems::Place;
 use super::remote_listing::Listing;
 use super::report::PullError;
+use crate::base::error::ErrorKind;
 use crate::base::ids::{LogIndex, SegmentId};
 use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::base::log_target;
@@ -250,7 +251,11 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
     store.staging.follow_umask(umask()).await;
     if !place.prefix.is_empty() {
         let part = root.join(PRIVATE_FOLDER).join(PART);
-        fs::File::options().append(true).create(true).open(part).map_err(|error| bad(&error))?;
+        let opened = fs::File::options().append(true).create(true).open(part);
+        opened.map_err(|error| match ErrorKind::of_io(&error) == ErrorKind::DiskFull {
+            true => PullError::DiskFull,
+            false => bad(&error),
+        })?;
     }
     recovery::recognise_recorded(&store).await.map_err(|error| refused(&error))?;
     Ok(Rc::new(store))

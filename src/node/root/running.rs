@@ -21,7 +21,7 @@ impl Running {
 
     /// Returns the error of an opening. It names another engine of this process if that has the root.
     pub(crate) fn explain(root: &Path, error: OpenError) -> OpenError {
-        let (OpenError::Files { path, .. }, Ok(root)) = (&error, fs::canonicalize(root)) else {
+        let (OpenError::InUse { path, .. }, Ok(root)) = (&error, fs::canonicalize(root)) else {
             return error;
         };
         let running = roots().clone();
@@ -29,7 +29,7 @@ impl Running {
             return error;
         }
         let why = "another `Engine` of this process runs on the root; clone that one, or shut it down first";
-        OpenError::Files { path: path.clone(), why: why.to_owned() }
+        OpenError::InUse { path: path.clone(), why: why.to_owned() }
     }
 }
 

@@ -14,6 +14,7 @@ use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::base::problems::{Action, Tools};
 use crate::raft;
 use crate::state::cluster::Holders;
+use crate::store::segment::OpenError as StoreError;
 use crate::uring::Errno;
 
 /// Message for a change whose time-out passed after it was sent.
@@ -136,6 +137,14 @@ pub enum OpenError {
         /// Reason, with the remedy.
         why: String,
     },
+    /// Another process, or another engine of this one, uses the root or a shard's directory.
+    #[error("{path}: {why}")]
+    InUse {
+        /// Path of the directory.
+        path: PathBuf,
+        /// Reason.
+        why: String,
+    },
 }
 
 impl OpenError {
@@ -155,7 +164,11 @@ impl OpenError {
 
     /// Returns the error for files below `path` that cannot be opened.
     pub(crate) fn files(path: &Path, error: impl Into<Error>) -> Self {
-        Self::at(path, &error.into(), |path, why| Self::Files { path, why })
+        let error: Error = error.into();
+        match matches!(error.downcast_ref::<StoreError>(), Some(StoreError::Locked { .. })) {
+            true => Self::InUse { path: path.to_owned(), why: error.to_string() },
+            false => Self::at(path, &error, |path, why| Self::Files { path, why }),
+        }
     }
 
     /// Returns a function for `map_err`, for a disk operation below `path`.
@@ -198,7 +211,7 @@ impl Classified for OpenError {
             Self::Damaged { .. } => ErrorKind::Damaged,
             Self::TooManyOpenFiles { .. } => ErrorKind::TooManyOpenFiles,
             Self::DiskFull { .. } => ErrorKind::DiskFull,
-            Self::FoundsAlone | Self::OlderMember { .. } => ErrorKind::Conflict,
+            Self::FoundsAlone | Self::OlderMember { .. } | Self::InUse { .. } => ErrorKind::Conflict,
             Self::NotReady { .. } => ErrorKind::Unavailable,
             Self::Core { .. } | Self::Listen { .. } | Self::Files { .. } => ErrorKind::Other,
         }

@@ -359,7 +359,7 @@ fn slow_a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a
     }
 
     let second = nodes.config(3);
-    assert!(matches!(nodes.builder(3).open(), Err(OpenError::Files { .. })), "the root is in use");
+    assert!(matches!(nodes.builder(3).open(), Err(OpenError::InUse { .. })), "the root is in use");
     for in_use in [GroupId::CLUSTER, ShardId(1).group()] {
         let refused = rejoin(second.clone(), vec![ShardId(0).group(), in_use]);
         assert!(matches!(refused, Err(RejoinError::Root(RootError::InUse { .. }))), "{refused:?}");

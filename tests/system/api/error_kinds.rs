@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use ringway::admin::backup::Backups;
 use ringway::admin::checkpoint::CheckpointError;
 use ringway::admin::directory::CommitError;
 use ringway::admin::host::Errno;
@@ -53,6 +54,15 @@ fn a_full_disk_keeps_its_kind_in_the_error_of_another_call() {
     let full = || ChangeError::DiskFull { why: String::new() };
     let all = [Error::from(CheckpointError::from(full())), CommitError::Change(full()).into()];
     assert_eq!(all.map(|error| error.kind()), [ErrorKind::DiskFull; 2]);
+}
+
+#[test]
+fn a_root_in_use_and_a_missing_backup_have_their_kinds() {
+    let nodes = TestCluster::new(1);
+    let in_use = nodes.builder(1).open().expect_err("the root is in use");
+    assert_eq!(Error::from(in_use).kind(), ErrorKind::Conflict);
+    let missing = Backups::open(nodes.root(1).join("absent")).map(drop).expect_err("it has no backups");
+    assert_eq!(Error::from(missing).kind(), ErrorKind::NotFound);
 }
 
 #[test]

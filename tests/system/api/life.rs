@@ -215,7 +215,7 @@ fn a_root_is_opened_by_its_own_node_alone() {
     let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open(1);
     let twice = nodes.builder(1).open();
-    assert!(matches!(twice, Err(OpenError::Files { .. } | OpenError::Root { .. })), "{twice:?}");
+    assert!(matches!(twice, Err(OpenError::InUse { .. })), "{twice:?}");
     nodes.stop(1);
     let root = |builder: ringway::Builder| match builder.open() {
         Err(OpenError::Root { why, .. }) => why,

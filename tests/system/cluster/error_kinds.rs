@@ -55,7 +55,13 @@ fn the_full_disk_of_a_command_has_its_error_number() {
 fn the_name_of_a_file_is_no_full_disk() {
     let fleet = Fleet::founded(1);
     assert_eq!(failure(&fleet.run_json(1, &["fetch", FULL]), 1)["kind"], "not_found");
-    assert_ne!(failure(&fleet.run_json(1, &["register", FULL]), 1)["kind"], "disk_full");
+    let told = failure(&fleet.run_json(1, &["register", FULL]), 1);
+    assert_eq!((&told["kind"], &told["errno"]), (&json!("not_found"), &json!(libc::ENOENT)));
+    assert_eq!(failure(&fleet.run_json(1, &["delete", "--strict", "--yes", FULL]), 1)["kind"], "not_found");
+    for command in [&["backup", "list"][..], &["doctor"]] {
+        let output = ringway().args(command).args([FULL, "-o", "json"]).output();
+        assert_eq!(failure(&output.expect("it runs"), 1)["kind"], "not_found", "{command:?}");
+    }
     let told = failure(&ringway().args(["digest", FULL, "-o", "json"]).output().expect("it runs"), 1);
     assert_eq!((&told["kind"], &told["errno"]), (&json!("not_found"), &json!(libc::ENOENT)));
 }

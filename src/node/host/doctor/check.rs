@@ -50,7 +50,7 @@ pub struct DoctorError {
 
 impl Classified for DoctorError {
     fn kind(&self) -> ErrorKind {
-        ErrorKind::Other
+        Classified::kind(&self.errno)
     }
 
     fn errno(&self) -> Option<i32> {

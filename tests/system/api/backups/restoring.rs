@@ -113,9 +113,9 @@ fn a_restore_takes_shards_and_paths_and_mixes_no_versions() {
     let (dir, only) = (dir.path(), |paths: &[&str]| RestoreOptions::default().paths(paths));
     let first = back_up(dir, nodes.engine(1), &keep(9)).backup;
     assert_eq!(restored(dir, &only(&["./db/", "log"]).shards([ShardId(0)])), ["db/1", "db/2", "log"]);
-    for unknown in
-        [only(&["d"]), only(&["db", "typo"]), only(&[]).shards([ShardId(1)]), only(&[]).backup("none")]
-    {
+    let absent = open(dir).restore_to(to.path(), &only(&[]).backup("none"));
+    assert!(matches!(absent, Err(BackupError::NotFound { .. })), "{absent:?}");
+    for unknown in [only(&["d"]), only(&["db", "typo"]), only(&[]).shards([ShardId(1)])] {
         let refused = open(dir).restore_to(to.path(), &unknown);
         assert!(matches!(refused, Err(BackupError::Request { .. })), "{unknown:?}: {refused:?}");
     }

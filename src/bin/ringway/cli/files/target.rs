@@ -47,7 +47,7 @@ impl<'a> Target<'a> {
             Opened::Itself(_) => Ok(()),
             Opened::Beside(replacement) => replacement.land(),
         });
-        finished.map_err(|error| self.named(&error))
+        finished.map_err(|error| self.named(error))
     }
 
     fn opened(&mut self) -> io::Result<&mut Opened> {
@@ -81,8 +81,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    fn named(&self, error: &io::Error) -> io::Error {
-        io::Error::new(error.kind(), format!("{}: {error}", self.path.display()))
+    fn named(&self, error: io::Error) -> io::Error {
+        ringway::Error::from(error).context(self.path.display()).into()
     }
 }
 
@@ -92,7 +92,7 @@ impl Write for Target<'_> {
             Opened::Itself(file) => file.write(bytes),
             Opened::Beside(replacement) => replacement.staging.file.write(bytes),
         });
-        written.map_err(|error| self.named(&error))
+        written.map_err(|error| self.named(error))
     }
 
     fn flush(&mut self) -> io::Result<()> {
