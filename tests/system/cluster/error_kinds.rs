@@ -67,6 +67,13 @@ fn the_name_of_a_file_is_no_full_disk() {
 }
 
 #[test]
+fn a_refused_reload_has_the_kind_of_its_cause() {
+    let fleet = Fleet::founded(1);
+    fleet.add_to_all("no_value =\n");
+    assert_eq!(failure(&fleet.run_json(1, &["reload"]), 3)["kind"], "config");
+}
+
+#[test]
 fn only_an_answer_without_a_kind_is_read_as_a_text() {
     for (answer, code, kind) in [
         (json!({"version": 1, "error": FULL}), 5, "disk_full"),
