@@ -1,7 +1,6 @@
 //! Targets of log events. Filters name them, so they are released and do not follow the folders.
 //!
-//! All other events have the paths of their modules as targets. These are in `uring`, `raft`, `shard`, `node`,
-//! `daemon` and `cli`.
+//! All other events have the paths of their modules as targets. `selects_events` lists these modules.
 
 /// `serve` and `pull`.
 pub(crate) const COPY: &str = "ringway::copy";
@@ -33,3 +32,14 @@ pub(crate) const TRANSPORT: &str = "ringway::transport";
 pub(crate) const TRASH: &str = "ringway::trash";
 /// Contents of puts.
 pub(crate) const TYPES: &str = "ringway::types";
+
+/// Returns whether a target in a filter selects any events, which it does if their target begins with it.
+#[cfg(feature = "daemon")]
+#[must_use]
+pub fn selects_events(target: &str) -> bool {
+    let of_modules = ["cli", "daemon", "node", "raft", "shard", "uring"].map(|top| format!("ringway::{top}"));
+    let mut trees = of_modules.iter().map(String::as_str).chain(["glommio", "hyper", "openraft"]);
+    let fixed = [COPY, CUTS, ENGINE, GROWING, HOST, JOURNAL, OFFLINE, REPLICA, ROOT, SEGMENT, TRANSFER];
+    fixed.iter().chain(&[TRANSPORT, TRASH, TYPES]).any(|one| one.starts_with(target))
+        || trees.any(|tree| tree.starts_with(target) || target.starts_with(tree))
+}

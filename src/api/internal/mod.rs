@@ -8,6 +8,8 @@ mod sim;
 pub use crate::base::limits::{
     BOOTSTRAP_TIMEOUT, CORES_MAX, INLINE_FILE_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NODES_MAX,
 };
+#[cfg(feature = "daemon")]
+pub use crate::base::log_target::selects_events;
 pub use crate::base::problems::{name_config_file, remedy_of_shards, remedy_pattern};
 pub use crate::base::remote_reason::RemoteReason;
 pub use crate::flows::directory::walk::{Found, Walk, walk, walk_readable};

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
 use ringway::admin::node::log_layer;
+use ringway::internal::selects_events;
 use ringway::status::Problem;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -24,7 +25,7 @@ use super::log_queue::LogQueue;
 use super::output::InOrder;
 use crate::s3;
 
-/// Levels that hold unless a setting replaces them. A misspelt level counts as a target, and must not hide warnings.
+/// Levels that hold unless a setting replaces them.
 const DEFAULT_LEVELS: &str = "warn,openraft=off";
 
 type Setter = Box<dyn Fn(Option<Targets>) + Send + Sync>;
@@ -86,15 +87,23 @@ pub(crate) fn set(levels: Option<&str>) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses the levels of a setting: `LEVEL`, `TARGET` or `TARGET=LEVEL`, with commas between them. Returns `None` for an
-/// empty list.
+/// Parses the levels of a setting: `LEVEL`, `TARGET` or `TARGET=LEVEL`, with commas between them. Leaves out each entry
+/// that selects nothing, with a warning. Returns `None` if none remains.
 pub(crate) fn targets_of(setting: &str, text: &str) -> Result<Option<Targets>, String> {
-    let given = Vec::from_iter(text.split(',').map(str::trim).filter(|part| !part.is_empty())).join(",");
-    let wrong = |error| {
-        let example = "such as `info` or `warn,ringway::raft=debug`";
-        format!("{setting}: {text:?} is no list of modules and levels, {example}: {error}")
-    };
-    (!given.is_empty()).then(|| format!("{DEFAULT_LEVELS},{given}").parse().map_err(wrong)).transpose()
+    let example = "such as `info` or `warn,ringway::raft=debug`";
+    let wrong = |error| format!("{setting}: {text:?} is no list of modules and levels, {example}: {error}");
+    let parse = |list: &str| list.parse::<Targets>().map_err(wrong);
+    let mut given = String::new();
+    for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+        if parse(entry)?.iter().all(|(target, _)| target == s3::REQUEST_LOG || selects_events(target)) {
+            given.extend([",", entry]);
+        } else {
+            say(&format!(
+                "ringway: {setting}: {entry:?} has no effect: it names no level and no module, {example}"
+            ));
+        }
+    }
+    (!given.is_empty()).then(|| parse(&format!("{DEFAULT_LEVELS}{given}"))).transpose()
 }
 
 /// Sends the events of the library to standard error. The default level is `warn`, and the flags change it.
@@ -159,7 +168,20 @@ mod tests {
             let targets = targets_of("log", text).expect("a list").expect("it is not empty");
             targets.would_enable("ringway::segment", &Level::WARN)
         };
-        assert_eq!(["warning", "ringway::raft=debug", "error", "off"].map(warns), [true, true, false, false]);
+        assert_eq!(
+            ["warning,openraft", "ringway::raft=debug", "error", "off"].map(warns),
+            [true, true, false, false]
+        );
+    }
+
+    #[test]
+    fn an_entry_that_selects_nothing_is_left_out() {
+        let counts = |text| targets_of("log", text).expect("a list").is_some();
+        assert_eq!(
+            ["verbose", "ringway::store=info", "ringway::segment::landing=info"].map(counts),
+            [false; 3]
+        );
+        assert_eq!(["ringway=info", "ringway::segment", "ringway::daemon::s3=info"].map(counts), [true; 3]);
     }
 
     #[test]
