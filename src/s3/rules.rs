@@ -99,8 +99,10 @@ impl Keys {
     /// Parses the content of a file. Its comments may have any encoding. An error has no secret.
     pub fn parse(saved: &[u8]) -> Result<Self, String> {
         let Text { lossy, flaw } = text::decode(saved);
-        let explain =
-            |error| flaw.map_or_else(|| key_flaws::explain(&lossy, &error), |flaw| flaw.to_string());
+        let explain = |error| {
+            let why = key_flaws::explain(&lossy, &error);
+            flaw.map_or_else(|| why.clone(), |flaw| format!("{why}; {flaw}"))
+        };
         toml::from_str(&lossy).map_err(explain)
     }
 

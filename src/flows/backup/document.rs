@@ -145,7 +145,8 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     let mut bytes = Vec::new();
     open_regular(path)?.read_to_end(&mut bytes)?;
     let Text { lossy, flaw } = text::decode(&bytes);
-    flaw.map_or(Ok(()), Err)?;
+    // The parser names the place of a NUL, which is more likely damage than an editor's work.
+    flaw.filter(|flaw| *flaw != text::NotText::Nul).map_or(Ok(()), Err)?;
     Ok(serde_json::from_str(&lossy)?)
 }
 
