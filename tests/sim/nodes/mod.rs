@@ -75,6 +75,7 @@ mod streams;
 mod stuck;
 mod synced;
 mod tails;
+mod transfers;
 mod unopened;
 mod updates;
 mod upgrade;

@@ -2,11 +2,9 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::io::{self, Cursor};
 
 use ringway::internal::buckets::RootHasher;
-use ringway::internal::restore::{ObjectOutcome, SavedObject, Transfer, restore_objects};
+use ringway::internal::restore::{ObjectOutcome, SavedObject, Transfer};
 use ringway::{Engine, NodeId, ShardId};
 use support::chance::Chance;
 use support::seeds::Seeds;
@@ -15,6 +13,7 @@ use super::checks::Found;
 use super::cluster::{Cluster, poll_call};
 use super::ledger::file;
 use super::object_reads::{found, handle};
+use super::transfers::send;
 use super::{millis, secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
@@ -60,12 +59,12 @@ impl Backup {
 
     /// Makes one transfer of all objects, and counts its requests.
     async fn restore(&self, engine: Engine, transfer: &mut Transfer, requests: &Cell<usize>) {
-        let open = |position: usize| io::Result::Ok(Cursor::new(&self.stored[position]));
-        let sent = transfer.send(&self.objects, open, async |request| {
+        let stored = |position: usize| &self.stored[position];
+        let sent = send(&engine, transfer, &self.objects, stored, |_| {
             requests.set(requests.get() + 1);
-            Ok::<_, Infallible>(restore_objects(&engine, request).await)
+            true
         });
-        let Ok(_stop) = sent.await;
+        sent.await.expect("the sender stays");
     }
 
     /// Checks that each listed object is that of the backup, with its labels, its tier and its time.
@@ -210,10 +209,9 @@ fn slow_the_stream_of_a_sender_that_has_gone_leaves_the_disks() {
             backup.stored.iter().position(|content| content.len() == STREAMED_BYTES).expect("one is");
         let engine = cluster.host(NodeId(1)).engine().expect("it runs").clone();
         let mut transfer = Transfer::new(SHARD.0, "abandoned".to_owned());
-        let open = |_| io::Result::Ok(Cursor::new(&backup.stored[streamed]));
-        let sent = transfer.send(&backup.objects[streamed..=streamed], open, async |request| {
-            if request.is_last { Err("killed") } else { Ok(restore_objects(&engine, request).await) }
-        });
+        let objects = &backup.objects[streamed..=streamed];
+        let stored = |_| &backup.stored[streamed];
+        let sent = send(&engine, &mut transfer, objects, stored, |request| !request.is_last);
         assert!(cluster.answer_of(sent)?.is_err());
         let has_drafts = |cluster: &mut Cluster| {
             let mut paths =

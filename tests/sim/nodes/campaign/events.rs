@@ -53,6 +53,7 @@ impl Run {
         self.race_for_buckets(seed);
         self.change_keys(seed);
         let mut aim = self.aim();
+        self.restore_before_event(self.without_cuts(aim).shard)?;
         if self.plan.has(Item::Ambush) && self.choose(3) > 0 {
             self.ambush(self.without_cuts(aim));
         }

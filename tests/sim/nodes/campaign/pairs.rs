@@ -81,7 +81,7 @@ impl Run {
                 disk.absolute(file(task.shard, wish.path()).as_bytes()).map(|inode| disk.stat(inode).bytes);
             matches!(wish, Wish::Put { .. }) && bytes.is_ok_and(|bytes| bytes <= INLINE_FILE_BYTES_MAX)
         };
-        let uses: [(Item, &dyn Fn() -> bool); 16] = [
+        let uses: [(Item, &dyn Fn() -> bool); 17] = [
             (Item::Copies, &|| self.is_placed()),
             (Item::Zones, &|| self.is_placed()),
             (Item::WriterLease, &|| is_leased(LeaseKind::Writer)),
@@ -96,6 +96,7 @@ impl Run {
             (Item::Streams, &|| self.objects.is_writing(Item::Streams)),
             (Item::Uploads, &|| self.objects.is_writing(Item::Uploads)),
             (Item::Ambush, &|| self.objects.is_writing(Item::Ambush)),
+            (Item::Restores, &|| self.objects.restores.pending().is_some()),
             (Item::Queue, &|| self.depth().is_some()),
             (Item::Conditions, &|| self.registers.pending().is_some()),
         ];

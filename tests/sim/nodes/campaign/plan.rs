@@ -50,7 +50,9 @@ items! {
         /// Events strike amid large puts, whose node may stay paused while its clients go elsewhere.
         Ambush,
         /// During each fault, a node lacks descriptors or memory.
-        Shortage;
+        Shortage,
+        /// Operators restore the objects of a backup through any node, beside the clients of objects.
+        Restores;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -100,7 +102,8 @@ items! {
 }
 
 /// Items that need `Objects`, each with the percentage of such seeds that have it.
-const OF_OBJECTS: [(Item, u64); 3] = [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60)];
+const OF_OBJECTS: [(Item, u64); 4] =
+    [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60), (Item::Restores, 60)];
 
 /// Returns the kinds of events that the table of pairs has.
 pub fn event_kinds() -> Vec<Item> {

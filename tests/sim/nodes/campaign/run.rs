@@ -33,6 +33,7 @@ use super::growing::readers::Reader;
 use super::growing::{PATHS, SHARD};
 use super::keys::KeyNotes;
 use super::objects::entries::{check_parts, check_times};
+use super::objects::restores::check_restored;
 use super::objects::writes::Objects;
 use super::pairs::Overlaps;
 use super::pasts::Pasts;
@@ -43,7 +44,7 @@ use super::registers::Registers;
 
 pub const FOREVER: Nanos = Nanos(u64::MAX / 2);
 /// Time without a fault in which each condition has to hold.
-const SOON: Nanos = secs(45);
+pub const SOON: Nanos = secs(45);
 
 /// Call whose answer no checker needs, with the command that it belongs to.
 type Kept = (Option<Item>, Pin<Box<dyn Future<Output = String>>>);
@@ -137,6 +138,7 @@ impl Run {
             removals.borrow_mut().note(shard, changes, state);
             check_parts(shard, changes, state)?;
             check_times(shard, changes, state)?;
+            check_restored(shard, changes)?;
             holders.borrow_mut().insert((shard, state.applied()), state.fence().writer.holder);
             if shard == SHARD { observer.borrow_mut().applied(state) } else { Ok(()) }
         }));

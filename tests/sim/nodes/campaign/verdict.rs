@@ -183,6 +183,12 @@ fn long_every_pair_of_features_faults_and_commands_overlaps() {
 fn slow_the_same_seed_gives_the_same_run() {
     for seed in Seeds::one_of([2, 5, 9, 11]) {
         // A failing seed must be reproducible too.
-        twice(seed, |seed| play(seed, Plan::drawn(seed)).0.cluster.digest());
+        let plan = Plan::drawn(seed);
+        twice(seed, |seed| play(seed, plan.only(|item| item != Item::Restores)).0.cluster.digest());
+        if plan.has(Item::Restores) {
+            // The kernel draws the tokens of a restore's batches, so their bytes differ. The next number of the
+            // simulator shows that both runs have made the same draws.
+            twice(seed, |seed| play(seed, plan.clone()).0.draw(u64::MAX));
+        }
     }
 }

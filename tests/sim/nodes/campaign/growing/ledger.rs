@@ -119,7 +119,7 @@ impl Ledger {
         self.due(file).map(drop)
     }
 
-    /// Returns the writer of an epoch. The log has no opening of a writer below level 10.
+    /// Returns the writer of an epoch. An epoch that no manifest has shown counts for the first file of its path.
     pub fn writer(&self, path: &'static str, epoch: u64, node: NodeId) -> WriterId {
         let file = self.epochs.get(&(path, epoch)).copied().unwrap_or(FileId { path, ordinal: 0 });
         WriterId { file, epoch, node }

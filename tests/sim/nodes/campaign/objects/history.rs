@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::{Committed, LogIndex};
+use ringway::{Committed, Digest, LogIndex, SegmentId};
 
 use crate::nodes::checks::{Fact, OBJECTS};
 
@@ -84,6 +84,12 @@ impl History {
         [began].into_iter().chain(later).find(|index| fits(self.at(*index)))
     }
 
+    /// Returns the versions that a path has had from `began` on. `None` stands for a time without one.
+    pub fn versions(&self, began: LogIndex, path: &str) -> BTreeSet<Option<(SegmentId, Digest)>> {
+        let later = self.states.range(began..).map(|(_, names)| names);
+        later.chain([self.at(began)]).map(|names| names.get(path).copied()).collect()
+    }
+
     /// Checks that each change of a name belongs to an acknowledged batch, or to a doubtful one of its own.
     pub fn check(&self) -> Result<(), String> {
         let mut taken: BTreeMap<usize, (LogIndex, &String)> = BTreeMap::new();
@@ -154,7 +160,7 @@ fn a_change_needs_a_call_of_its_own_and_a_read_needs_a_state_of_its_time() {
     let steps = vec![Step::Put(path.clone(), Body { number: 1, bytes: 1, root })];
     let (put, mut history) = (Request { condition: None, steps }, History::default());
     for index in [1, 2].map(LogIndex) {
-        let id = ringway::SegmentId { index, ordinal: 0 };
+        let id = SegmentId { index, ordinal: 0 };
         history.apply(index, &[Fact { path: path.clone(), content: Some((id, root, 1)) }]);
     }
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Objects in the campaign. Clients on all nodes change and read a few names of each shard.
 //!
 //! - `writes` and `reads` are the clients. `feeds` brings contents by streams and uploads, and `ambush` aims at puts.
+//! - `restores` brings the objects of a backup back beside these clients.
 //! - `entries` checks the floor, the times of objects, and that parts have their uploads.
 //! - `model` says what a batch does, and `history` gives each call its place among the entries of the log.
 //! - `bytes` checks that a majority has the content of each name. `settle` checks progress, and the end of a run.
@@ -14,5 +15,6 @@ mod feeds;
 mod history;
 mod model;
 mod reads;
+pub mod restores;
 mod settle;
 pub mod writes;

@@ -4,7 +4,8 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::{PUTS_FOLDER, is_below_puts};
 use ringway::{Batch, NodeId, ShardId};
 
-use crate::nodes::campaign::run::Run;
+use crate::nodes::campaign::plan::Item;
+use crate::nodes::campaign::run::{Run, SOON};
 use crate::nodes::checks::{Found, OBJECTS};
 use crate::nodes::host::ROOT;
 use crate::nodes::ledger::file;
@@ -15,7 +16,7 @@ use super::feeds::OWNER;
 use super::model::{Request, Step};
 
 impl Run {
-    /// Puts a large object until that succeeds, as long as the shard has a majority.
+    /// Puts a large object until that succeeds, as long as the shard has a majority. Then restores one.
     pub fn probe_objects(&mut self, shard: ShardId) -> Result<(), Found> {
         let Some(began) = self.objects.histories.get(&shard).map(|history| history.end) else {
             return Ok(());
@@ -32,7 +33,8 @@ impl Run {
                 run.begin_write(node, shard, Request { condition: None, steps });
             }
             Ok(Some(found("takes_writes", format!("shard {shard} takes no large put"))))
-        })
+        })?;
+        self.probe_restores(shard)
     }
 
     /// Checks the histories, and waits until the hidden entries and the parts are gone. No call may be under way.
@@ -50,7 +52,9 @@ impl Run {
 
     /// Waits until no draft is left. No file may be missing, because a damaged draft stays for one of its length.
     pub fn check_drafts(&mut self) -> Result<(), Found> {
-        self.soon(|run| {
+        // A node keeps the stream of a transfer for up to a minute after its last request.
+        let idle = secs(if self.plan.has(Item::Restores) { 60 } else { 0 });
+        self.within(SOON.plus(idle), |run| {
             let left = run.cluster.shards().into_iter().find_map(|shard| run.leftover(shard, "drafts"));
             Ok(left.map(|what| found("leftovers", what)))
         })

@@ -24,6 +24,7 @@ use super::feeds::{Fed, Feeding};
 use super::history::History;
 use super::model::{Body, Refusal, Request, Step};
 use super::reads::Read;
+use super::restores::Restores;
 
 /// Label with the number of a content.
 pub const LABEL: &str = "content";
@@ -46,6 +47,7 @@ pub struct Objects {
     pub(super) applied_voters: BTreeMap<ShardId, VotersAt>,
     pub(super) writes: Vec<Write>,
     pub(super) reads: Vec<Read>,
+    pub restores: Restores,
     /// Number of answers of each kind.
     pub(super) answers: BTreeMap<&'static str, u64>,
 }
@@ -88,7 +90,8 @@ impl Objects {
     /// Describes a call that is under way.
     pub fn pending(&self) -> Option<String> {
         let write = self.writes.first().map(|write| (write.node, write.shard));
-        let (node, shard) = write.or(self.reads.first().map(|read| (read.node, read.shard)))?;
+        let read = self.reads.first().map(|read| (read.node, read.shard));
+        let (node, shard) = write.or(read).or(self.restores.pending())?;
         Some(format!("a client on node {node} waits for objects of shard {shard}"))
     }
 
@@ -167,6 +170,7 @@ impl Run {
                 self.objects.writes.push(write);
             }
         }
+        self.step_restores()?;
         self.step_reads()
     }
 
@@ -382,7 +386,7 @@ impl Run {
         body
     }
 
-    fn any_size(&self) -> usize {
+    pub(super) fn any_size(&self) -> usize {
         (match self.draw(60) {
             0 => (1 + self.draw(2)) * CHUNK_BYTES as u64 + self.draw(3),
             1..5 => 0,
