@@ -23,6 +23,7 @@ use crate::notes::{PART_BYTES, Swap, TWO_PARTS, file_bytes, now, object, object_
 use support::chance::Chance;
 
 pub use chores::{CHORES, LARGE_CALLS};
+pub use past::Contents;
 
 /// Number of clients. Some stay at healthy nodes while the others wait for a node with a fault.
 pub const CLIENTS: u64 = 9;

@@ -113,7 +113,8 @@ impl<'a> Nodes<'a> {
 
     /// Gives a node a command that has to succeed.
     pub fn command(&mut self, node: usize, words: &str) -> Done {
-        self.complaint(node, words)?.map_or(Ok(()), Err)
+        let program = self.all[node - 1].program.clone();
+        self.complaint(&program, node, words)?.map_or(Ok(()), Err)
     }
 
     /// Returns what the last command has printed.
@@ -129,8 +130,14 @@ impl<'a> Nodes<'a> {
 
     /// Repeats a command until it succeeds.
     pub fn insist(&mut self, node: usize, words: &str) -> Done {
+        let program = self.all[node - 1].program.clone();
+        self.insist_with(&program, node, words)
+    }
+
+    /// Repeats a command of any program until it succeeds.
+    pub fn insist_with(&mut self, program: &Path, node: usize, words: &str) -> Done {
         let began = Instant::now();
-        while let Some(complaint) = self.complaint(node, words)? {
+        while let Some(complaint) = self.complaint(program, node, words)? {
             if began.elapsed() > PATIENCE {
                 return Err(format!("not in time: {complaint}"));
             }
@@ -184,14 +191,16 @@ impl<'a> Nodes<'a> {
         lines.take(2).map(str::to_owned).reduce(|place, message| format!("{place} {message}"))
     }
 
-    /// Runs a command, and returns its output if it fails.
-    fn complaint(&mut self, node: usize, words: &str) -> Done<Option<String>> {
-        let Node { program, addresses, .. } = &self.all[node - 1];
+    /// Runs a command in the directory of the run, and returns its output if it fails.
+    fn complaint(&mut self, program: &Path, node: usize, words: &str) -> Done<Option<String>> {
         let output = self.dir.join(OUTPUT);
         File::create(&output).expect("the directory of the run");
         let mut command = Command::new(program);
-        command.args(words.split(' ')).arg(format!("--endpoint={}", addresses[1]));
-        command.arg("--secret-file").arg(self.dir.join("config/secret")).stdin(Stdio::null());
+        command.args(words.split(' ')).current_dir(self.dir).stdin(Stdio::null());
+        if !words.contains("--config") {
+            command.arg(format!("--endpoint={}", self.all[node - 1].addresses[1]));
+            command.arg("--secret-file=config/secret");
+        }
         command.stdout(appending(&output)).stderr(appending(&output));
         let what = format!("`ringway {words}` at node {node} has ended");
         let status = self.wait(&what, command.spawn().expect("the program runs"))?;

@@ -1,11 +1,10 @@
 //! Restores a bucket to the second before each step, while the other clients go on.
 
-use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::nodes::{Done, Nodes};
-use crate::s3::Client;
+use crate::s3::{Client, Contents};
 
 const BUCKET: &str = "restored";
 const FAILED: &str = "a call on the restored bucket has failed";
@@ -16,7 +15,7 @@ pub struct Restores<'a>(Client<'a>);
 /// State of the bucket at one second.
 pub struct Past {
     at: SystemTime,
-    contents: BTreeMap<&'static str, Vec<u8>>,
+    contents: Contents,
 }
 
 impl<'a> Restores<'a> {

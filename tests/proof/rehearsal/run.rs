@@ -11,6 +11,7 @@ use std::{fs, thread};
 use support::chance::Chance;
 use support::wait::SetOnDrop;
 
+use super::backups::Backups;
 use super::directories;
 use super::nodes::{Done, Nodes};
 use super::options::{Options, USAGE};
@@ -24,6 +25,7 @@ use crate::host;
 use crate::s3::Client;
 
 /// Number of clients of the shared keys. The next numbers belong to large objects, buckets, the driver and restores.
+/// Backups borrow the number of the driver, which draws no ids.
 const CLIENTS: u64 = 6;
 /// Tools of the long form, with their Debian packages.
 const TOOLS: [(&str, &str); 4] =
@@ -133,7 +135,9 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>, rem
             let chance = Chance(options.seed);
             stage(nodes, history, |nodes| {
                 let restores = Restores::begin(nodes, client(CLIENTS + 3))?;
-                Steps { nodes, options, history, large, restores, chance, began: Instant::now() }.run()
+                let backups = Backups::begin(nodes, history, client(CLIENTS + 2))?;
+                Steps { nodes, options, history, large, restores, backups, chance, began: Instant::now() }
+                    .run()
             });
         });
     });

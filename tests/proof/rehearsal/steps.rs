@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use support::chance::Chance;
 
+use super::backups::Backups;
 use super::directories::is_behind;
 use super::nodes::{Done, Nodes};
 use super::options::Options;
@@ -64,6 +65,7 @@ pub struct Steps<'a, 'b> {
     /// Orders for the client of large objects.
     pub large: SyncSender<()>,
     pub restores: Restores<'a>,
+    pub backups: Backups<'a>,
     pub chance: Chance,
     pub began: Instant,
 }
@@ -123,6 +125,7 @@ impl Steps<'_, '_> {
         self.history.lock().healed_at = now();
         self.restores.restore(self.nodes, node, &past)?;
         self.history.lock().count("buckets restored to the second before a step", 1);
+        self.backups.check(&format!("the step {}", step.name()))?;
         self.work(None)
     }
 
@@ -130,9 +133,11 @@ impl Steps<'_, '_> {
         match step {
             Step::KillAll => {
                 let all = self.options.nodes();
+                self.backups.create(self.nodes, node)?;
                 self.ambush()?;
                 self.nodes.end(&all, libc::SIGKILL)?;
                 all.into_iter().for_each(|node| self.restart(node));
+                self.backups.delete_and_restore(self.nodes, node, None)?;
             }
             Step::KillTwice => {
                 self.disturb(Step::Kill, node)?;
@@ -146,7 +151,7 @@ impl Steps<'_, '_> {
             }
             Step::Freeze => {
                 self.nodes.signal(node, libc::SIGSTOP);
-                self.work(Some(node))?;
+                self.work_without(node)?;
                 self.nodes.signal(node, libc::SIGCONT);
             }
             Step::Drain | Step::Upgrade => {
@@ -163,6 +168,9 @@ impl Steps<'_, '_> {
                 self.restart(node);
                 self.nodes.until_healthy()?;
                 self.nodes.command(node, "drain --undo --within 120")?;
+                if step == Step::Upgrade {
+                    self.restore_amid_upgrade(node)?;
+                }
             }
             Step::Wipe => {
                 self.do_without(node, libc::SIGKILL)?;
@@ -205,7 +213,30 @@ impl Steps<'_, '_> {
 
     fn do_without(&mut self, node: usize, signal: i32) -> Done {
         self.nodes.end(&[node], signal)?;
-        self.work(Some(node))
+        self.work_without(node)
+    }
+
+    /// Lets the clients work while a node is away. Then makes a backup through another node, and restores it at one.
+    fn work_without(&mut self, absent: usize) -> Done {
+        self.work(Some(absent))?;
+        let others = Vec::from_iter(self.options.nodes().into_iter().filter(|node| *node != absent));
+        self.backups.create(self.nodes, self.chance.one_of(&others))?;
+        if self.history.lock().older_until == u64::MAX {
+            // `restore_amid_upgrade` follows.
+            return Ok(());
+        }
+        self.backups.delete_and_restore(self.nodes, self.chance.one_of(&others), None)
+    }
+
+    /// Restores the backup at a node that was just upgraded: by its own command, and by that of the last release. The
+    /// cluster still has the older level, and the later nodes have the older program.
+    fn restore_amid_upgrade(&mut self, node: usize) -> Done {
+        // Both commands need a node that holds the bucket. In the long form, this node may not.
+        if self.options.is_long {
+            return Ok(());
+        }
+        self.backups.delete_and_restore(self.nodes, node, None)?;
+        self.backups.delete_and_restore(self.nodes, node, self.options.older.as_deref())
     }
 
     fn restart(&mut self, node: usize) {
