@@ -6,21 +6,15 @@ use std::sync::mpsc;
 use ringway::admin::config::CoreConfig;
 use ringway::admin::node::Options;
 use ringway::status::ProblemKind;
-use ringway::{Batch, NoAnswer, Node, NodeId, ShardId};
+use ringway::{NoAnswer, NodeId, ShardId};
 
-use super::{found, start};
+use super::{found, read, start};
 use crate::cluster::fleet::Fleet;
 use crate::processes::edit_config;
 use crate::s3::store::Store;
-use support::binary::{content, run, succeeded, utf8, write};
+use support::binary::{run, succeeded, utf8};
 use support::ports;
 use support::wait::{PATIENCE, until};
-
-#[track_caller]
-fn read(node: &Node, path: &str) -> Vec<u8> {
-    let object = node.shard(ShardId(0)).expect("there").get(path).wait().expect("it was acknowledged");
-    object.read(..).wait().expect("it is whole")
-}
 
 #[test]
 fn a_node_starts_and_is_dropped_inside_of_a_runtime_and_then_starts_again() {
@@ -71,23 +65,6 @@ fn a_node_that_founds_by_its_option_may_also_wait_until_it_is_ready() {
     let node = Options::new(fleet.config(1)).bootstrap_node(NodeId(1)).start().expect("it starts");
     node.engine().ready(PATIENCE).wait().expect("it has a permit");
     assert_eq!(fs::read(fleet.root.join("node-1/node.toml.permit")).expect("there"), b"");
-}
-
-/// `ringway node` would replace the file, because it has no engine that could register it next.
-#[test]
-fn a_file_that_the_engine_has_changed_stays() {
-    let fleet = Fleet::temporary(2);
-    let mut nodes = found(&fleet);
-    write(&fleet.segments(1), "table", &content(1, 100_000));
-    let shard = nodes[0].shard(ShardId(0)).expect("there");
-    shard.commit(Batch::new().register("table")).wait().expect("both have it");
-    fleet.at_rest();
-    drop(nodes.remove(1));
-    write(&fleet.segments(2), "table", b"the next version");
-    let node = start(&fleet, 2);
-    fleet.at_rest();
-    assert_eq!(read(&node, "table"), content(1, 100_000));
-    assert_eq!(fs::read(fleet.segments(2).join("table")).expect("there"), b"the next version");
 }
 
 #[test]

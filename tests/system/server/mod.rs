@@ -1,9 +1,13 @@
 //! Tests nodes that `ringway::start` runs in this process, from their configuration files.
 
+#[cfg(feature = "all-tests")]
+mod changed;
 mod commands;
 mod lifecycle;
+#[cfg(feature = "all-tests")]
+mod placed;
 
-use ringway::Node;
+use ringway::{Node, ShardId};
 
 use crate::cluster::asked::index;
 use crate::cluster::fleet::Fleet;
@@ -25,4 +29,10 @@ fn found(fleet: &Fleet) -> Vec<Node> {
     nodes.iter().for_each(|node| node.engine().ready(PATIENCE).wait().expect("all run"));
     fleet.all_ready();
     nodes
+}
+
+#[track_caller]
+fn read(node: &Node, path: &str) -> Vec<u8> {
+    let object = node.shard(ShardId(0)).expect("there").get(path).wait().expect("it was acknowledged");
+    object.read(..).wait().expect("it is whole")
 }
