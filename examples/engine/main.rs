@@ -200,7 +200,7 @@ fn read_view(view: &View, records: &mut Vec<u64>) -> Result<usize, Failure> {
     let tables = view.list("").all().wait()?;
     for table in &tables {
         let content = view.get(table.id).wait()?.read(..).wait()?;
-        let numbers = content.chunks_exact(RECORD_BYTES).filter_map(|record| record.first_chunk());
+        let numbers = content.as_chunks::<RECORD_BYTES>().0.iter().filter_map(|record| record.first_chunk());
         records.extend(numbers.map(|number| u64::from_le_bytes(*number)));
     }
     Ok(tables.len())

@@ -233,7 +233,7 @@ fn read_view(view: &View) -> Result<Vec<u64>, Failure> {
     let mut points = Vec::new();
     for block in view.list("").all().wait()? {
         let content = view.get(block.id).wait()?.read(..).wait()?;
-        let numbers = content.chunks_exact(POINT_BYTES).filter_map(|point| point.first_chunk());
+        let numbers = content.as_chunks::<POINT_BYTES>().0.iter().filter_map(|point| point.first_chunk());
         points.extend(numbers.map(|number| u64::from_le_bytes(*number)));
     }
     Ok(points)

@@ -4,7 +4,6 @@
 //! Their majorities are counted among the voters of the latest entry, which a later leader may remove (decision D5).
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 
 use openraft::ChangeMembers;
@@ -19,13 +18,9 @@ use super::types::{Member, Membership, RaftId};
 pub struct Step(pub(super) ChangeMembers<RaftId, Member>);
 
 impl RaftMembershipEdit<Membership> for Step {
-    type Error = Infallible;
+    type Error = !;
 
-    fn apply(
-        self,
-        before: &Membership,
-        retain: bool,
-    ) -> Result<Membership, MembershipError<RaftId, Infallible>> {
+    fn apply(self, before: &Membership, retain: bool) -> Result<Membership, MembershipError<RaftId, !>> {
         let goal = self.0.apply(before, retain)?;
         match (before.get_joint_config().last(), goal.get_joint_config().last()) {
             (Some(former), Some(future)) if former != future => {

@@ -3,7 +3,6 @@
 //! After the head, a refusal has no status of its own. So the node that faces the client first asks for everything
 //! that could refuse the request at once. The work itself checks all of that too, and its result is the answer.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -54,16 +53,16 @@ pub(super) fn subjects(operation: Operation) -> &'static [Subject] {
 }
 
 /// Runs beside the work of a request, and lets the head go once all checks pass.
-pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> Infallible {
+pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> ! {
     if needs_silence(&call.head) {
-        return pending().await;
+        pending::<!>().await;
     }
     loop {
         sleep(BEFORE).await;
         if check_all(call, body).await.is_ok() {
             sleep(AFTER).await;
             let _has_left = early.send(call.request.clone());
-            return pending().await;
+            pending::<!>().await;
         }
     }
 }

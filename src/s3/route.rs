@@ -84,7 +84,7 @@ async fn attempts(call: &Call, kept: Option<&Bytes>, mut streamed: Option<Body>)
         if !may_pass || began.elapsed() >= RETRY_TIMEOUT || (kept.is_none() && streamed.is_none()) {
             return Err(doubt.unwrap_or(error));
         }
-        doubt = doubt.or(Some(error).filter(|_| is_unknown && call.operation.writes()));
+        doubt = doubt.or((is_unknown && call.operation.writes()).then_some(error));
         sleep(RETRY_DELAY).await;
     }
 }

@@ -1,6 +1,5 @@
 //! Listener of the endpoint, with its threads and the limits of its connections.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -228,7 +227,7 @@ impl Client {
                     let _owned = &busy;
                     error
                 };
-                Ok::<_, Infallible>(answer.map(|body| body.map_err(keep_busy).boxed_unsync()))
+                Ok::<_, !>(answer.map(|body| body.map_err(keep_busy).boxed_unsync()))
             }
         });
         let mut stopping = self.shared.is_stopping.subscribe();

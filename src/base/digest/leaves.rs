@@ -51,8 +51,8 @@ impl Leaves {
 
     pub(crate) fn record(&self) -> [u8; LEAF_RECORD_BYTES] {
         let mut record = [0; LEAF_RECORD_BYTES];
-        for (place, digest) in record.chunks_exact_mut(Digest::BYTES).zip(self.digests()) {
-            place.copy_from_slice(&digest.0);
+        for (place, digest) in record.as_chunks_mut().0.iter_mut().zip(self.digests()) {
+            *place = digest.0;
         }
         record
     }

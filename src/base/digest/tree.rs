@@ -224,7 +224,7 @@ impl ChunkHasher {
         let count = (bytes.len() / LEAF_BYTES).min(CHUNK_LEAVES - self.leaf_count);
         let (whole, rest) = bytes.split_at(count * LEAF_BYTES);
         let mut leaves: [&[u8]; CHUNK_LEAVES] = [&[]; CHUNK_LEAVES];
-        for (slot, leaf) in leaves.iter_mut().zip(whole.chunks_exact(LEAF_BYTES)) {
+        for (slot, leaf) in leaves.iter_mut().zip(whole.as_chunks::<LEAF_BYTES>().0) {
             *slot = leaf;
         }
         self.kernel.leaves(&leaves[..count], &mut self.leaves[self.leaf_count..self.leaf_count + count]);

@@ -1,6 +1,5 @@
 //! One connection of the admin endpoint, from its TLS handshake to the end of its one answer.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -95,7 +94,7 @@ impl Connection {
             let since = Instant::now();
             let deadline = since + STALL_TIME + time_for(response.body().len());
             self.permit.enter(Phase::Sending { since, deadline });
-            Ok::<_, Infallible>(response.map(Full::new))
+            Ok::<_, !>(response.map(Full::new))
         });
         let served = http.serve_connection(TokioIo::new(&mut stream), answer).await;
         self.permit.enter(Phase::Reading);

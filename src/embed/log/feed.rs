@@ -3,7 +3,6 @@
 //! Only the queue refuses appends, and it does so within the call. A mailbox or a file that refused one later would
 //! leave a hole, because the caller's next append is on its way by then.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::task::Poll;
 
@@ -20,7 +19,7 @@ pub(super) const TICK: Nanos = Nanos::from_millis(20);
 const SPACE_TICK: Nanos = Nanos::from_millis(100);
 
 /// Feeds the present file until the future is dropped. `rotated` tells that the next file takes appends.
-pub(super) async fn feed_forever(shard: &shard::Shard, shared: &Shared, rotated: &Notify) -> Infallible {
+pub(super) async fn feed_forever(shard: &shard::Shard, shared: &Shared, rotated: &Notify) -> ! {
     loop {
         let has_appends = poll_fn(|context| {
             let queue = &mut shared.lock().queue;

@@ -368,7 +368,7 @@ impl<H: Host> Keeper<H> {
             self.appended.extend(ends.map(|ends| (path.clone(), (stat.inode, ends))));
             stat.remounted().iter().for_each(|before| self.memory.note(&path, before, None));
             let known = Known { lineage: entry.lineage().unwrap_or_default(), is_linked };
-            self.memory.note(&path, &stat, Some(known).filter(|_| !is_provisional));
+            self.memory.note(&path, &stat, (!is_provisional).then_some(known));
             self.listing.written.extend(is_provisional.then(|| path.clone()));
             changed.push(path);
         }

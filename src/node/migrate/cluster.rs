@@ -33,15 +33,15 @@ pub(crate) async fn lift_cluster(control: Rc<Control>) {
         if is_done() {
             return;
         }
-        let attempt = if is_current { attempt(&control).await } else { Ok(()) };
-        let pause = if attempt.is_ok() { RETRY } else { PAUSE };
-        reporter.set(attempt.err());
+        let obstacle = if is_current { attempt(&control).await } else { None };
+        let pause = if obstacle.is_none() { RETRY } else { PAUSE };
+        reporter.set(obstacle);
         sleep(pause).await;
     }
 }
 
 /// Proposes the level once. Returns what stands in the way.
-async fn attempt(control: &Control) -> Result<(), Problem> {
+async fn attempt(control: &Control) -> Option<Problem> {
     let problem = |why: &str, remedy: &str| {
         let what =
             format!("this node takes no changes while the cluster is below level {}: {why}", Level::PREVIOUS);
@@ -53,9 +53,12 @@ async fn attempt(control: &Control) -> Result<(), Problem> {
         let has_unopened =
             control.parts.problems.list().iter().any(|one| one.kind == ProblemKind::ShardUnopened);
         let waits = problem("not all shards are founded", "see the problem `shard_unopened`");
-        return if has_unopened { Err(waits) } else { Ok(()) };
+        return has_unopened.then_some(waits);
     };
-    let level = choose(control, &due).await.map_err(|why| problem(&why, ""))?;
+    let level = match choose(control, &due).await {
+        Ok(level) => level,
+        Err(why) => return Some(problem(&why, "")),
+    };
     // An older leader would commit any level, and an older follower would apply it.
     control.admission.demand_protocol(level.protocol());
     control.transport.disconnect_unless(|info| control.admission.keeps(&info.peer));
@@ -63,7 +66,7 @@ async fn attempt(control: &Control) -> Result<(), Problem> {
     if commit_level(control, level, &due, until).await == Ok(true) {
         tracing::info!(from = %due.agreed, %level, "the cluster is lifted");
     }
-    Ok(())
+    None
 }
 
 /// Returns the level to commit, once this node has promised it.

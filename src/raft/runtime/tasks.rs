@@ -1,6 +1,5 @@
 //! Tasks, timers, timeouts and random numbers for openraft on the current core.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::future::{Future, ready};
 use std::io;
@@ -161,17 +160,17 @@ impl Wake for UnparkWaker {
 pub struct CoreRandom;
 
 impl TryRng for CoreRandom {
-    type Error = Infallible;
+    type Error = !;
 
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+    fn try_next_u32(&mut self) -> Result<u32, !> {
         Ok(u32::from_le_bytes(Core::current().random()))
     }
 
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+    fn try_next_u64(&mut self) -> Result<u64, !> {
         Ok(u64::from_le_bytes(Core::current().random()))
     }
 
-    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), Infallible> {
+    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), !> {
         for chunk in out.chunks_mut(8) {
             let drawn: [u8; 8] = Core::current().random();
             chunk.copy_from_slice(&drawn[..chunk.len()]);

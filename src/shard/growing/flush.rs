@@ -234,7 +234,7 @@ impl Tail {
 
     /// Gives up bytes that the engine has truncated from its file without a word. Other replicas may still have them.
     pub(super) async fn claim_only_what_is_there(&self) -> Result<(), Errno> {
-        let file = Some(self.state.borrow().file.clone()).filter(|_| self.state.borrow().is_writer);
+        let file = self.state.borrow().is_writer.then(|| self.state.borrow().file.clone());
         let found = match file {
             Some(Some(file)) => file.stat().await?.bytes,
             Some(None) => 0,

@@ -119,7 +119,7 @@ impl Tails {
                 let Some((answer, begun)) = self.begin_steps(node, step).await else {
                     return Answer::refused();
                 };
-                *following = Some(begun).filter(|_| answer.answer == TailAnswer::Done);
+                *following = (answer.answer == TailAnswer::Done).then_some(begun);
                 answer
             }
             TailStep::Append => match following {

@@ -96,9 +96,7 @@ impl ManifestSum {
 
     pub(super) fn digest(&self) -> Digest {
         let mut bytes = [0; 32];
-        bytes.chunks_exact_mut(8).zip(self.lanes).for_each(|(out, lane)| {
-            out.copy_from_slice(&lane.to_le_bytes());
-        });
+        bytes.copy_from_slice(self.lanes.map(u64::to_le_bytes).as_flattened());
         Digest(bytes)
     }
 }

@@ -69,7 +69,7 @@ impl Scene {
             Way::Restore | Way::KeptCut => (NEW, &tree, None),
             Way::Backup => (NEW, &["files/00/listed", "files/00/other", "files/01/empty", DOCUMENT], None),
             Way::Import => (OLD, &tree, Some("a")),
-            Way::Fetch => (OLD, &["a"], Some("a").filter(|_| seed % 4 < 2)),
+            Way::Fetch => (OLD, &["a"], (seed % 4 < 2).then_some("a")),
         };
         let mut rng = Rng::new(seed);
         let mut contents = BTreeMap::new();

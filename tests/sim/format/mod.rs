@@ -1,8 +1,6 @@
 //! Compares docs/internals/formats.md with the code: every vector is decoded, encoded and compared, and every table has
 //! to match the code.
 
-#![expect(clippy::unwrap_used, reason = "what panics in a test has failed")]
-
 use ringway::digest::{
     ChunkList, Kernel, TreeAndFlat, VerifiedChunks, chunk_digest, root_digest, sidecar_decode, sidecar_encode,
 };

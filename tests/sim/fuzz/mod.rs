@@ -7,8 +7,6 @@
 //! Each run draws from one seed. `SEED=n cargo test --test sim fuzz::` replays it, and `ROUNDS=n` sets the number of
 //! rounds.
 
-#![expect(clippy::unwrap_used, reason = "what panics in a test has failed")]
-
 mod bodies;
 
 use ringway::Digest;

@@ -129,8 +129,7 @@ impl Scene {
         let mut open: BTreeMap<Duty, String> = BTreeMap::new();
         let mut attempts: BTreeMap<(NodeId, ShardId, Work), Option<Attempt>> = BTreeMap::new();
         let has_lease = self.plan.has_lease;
-        let duty =
-            |(node, shard, work): (NodeId, ShardId, Work)| (Some(node).filter(|_| !has_lease), shard, work);
+        let duty = |(node, shard, work): (NodeId, ShardId, Work)| ((!has_lease).then_some(node), shard, work);
         for (shard, nodes) in &self.holders {
             for node in nodes.iter().filter(|node| Some(**node) != alone) {
                 for work in [Work::Small, Work::Large, Work::Growing] {
@@ -218,7 +217,7 @@ fn run(seed: u64) -> Result<(), Found> {
         scene.cluster.go_on(millis(200))?;
         broken.iter().for_each(|(from, to)| scene.cluster.sim.block(*to, *from));
     }
-    let alone = Some(victim).filter(|_| kind == Kind::Loss && !is_single);
+    let alone = (kind == Kind::Loss && !is_single).then_some(victim);
     let begun = scene.cluster.sim.now();
     scene.write(alone, "in the partition")?;
     if std::env::var_os("TELL").is_some() {

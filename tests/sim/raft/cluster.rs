@@ -171,7 +171,7 @@ impl Cluster {
         let (group, checks) = (running.group.clone(), Rc::clone(&self.checks));
         let life = self.sim.now().0;
         drop(running.core.spawn(Priority::Bulk, async move {
-            for number in 0_u64.. {
+            for number in 0..u64::MAX {
                 if group.watermarks().role != GroupRole::Leader {
                     sleep(Nanos::from_millis(20)).await;
                     continue;

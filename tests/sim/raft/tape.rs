@@ -128,8 +128,7 @@ impl Machine for Tape {
     }
 
     fn push_part(mut incoming: Tape, part: &[u8]) -> Result<Tape, NotATape> {
-        let mut words =
-            part.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().expect("eight bytes")));
+        let mut words = part.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         incoming.applied = LogIndex(words.next().ok_or(NotATape)?);
         while let Some(index) = words.next() {
             incoming.add(LogIndex(index), words.next().ok_or(NotATape)?);

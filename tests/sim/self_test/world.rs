@@ -55,7 +55,7 @@ async fn serve(address: std::net::SocketAddr) -> Result<(), Errno> {
 
 /// Sends to the other nodes forever and ignores errors.
 async fn chatter(peers: Vec<std::net::SocketAddr>) {
-    for round in 0_u8.. {
+    for round in (0..=u8::MAX).cycle() {
         for peer in &peers {
             let talk = async {
                 let socket = Socket::connect(*peer, SocketOptions::default()).await?;
@@ -151,7 +151,7 @@ fn a_killed_process_does_nothing_more() {
         let theirs = Rc::clone(&ticks);
         core.spawn(Priority::Urgent, async move {
             let root = Dir::open_root("/data").await.expect("it is there");
-            for tick in 0.. {
+            for tick in 0..u64::MAX {
                 theirs.set(tick);
                 let name = format!("{tick}");
                 root.make_dir(&name).await.expect("a new name");

@@ -19,12 +19,11 @@ pub struct Trace {
 #[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     let mut state = 0xcbf2_9ce4_8422_2325_u64 ^ bytes.len() as u64;
-    let mut words = bytes.chunks_exact(8);
-    for word in &mut words {
-        let word: [u8; 8] = word.try_into().expect("chunks of eight");
-        state = mix(state, u64::from_le_bytes(word));
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        state = mix(state, u64::from_le_bytes(*word));
     }
-    for byte in words.remainder() {
+    for byte in rest {
         state = mix(state, u64::from(*byte));
     }
     state

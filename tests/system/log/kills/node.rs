@@ -35,9 +35,9 @@ struct Node {
 /// Returns the notes in a file.
 pub fn notes(path: &Path) -> Vec<Note> {
     let word = |note: &[u8], at: usize| u64::from_le_bytes(note[at..at + 8].try_into().expect("eight bytes"));
-    let note = |note| (word(note, 0), LogPosition::new(word(note, 8), word(note, 16)));
+    let note = |note: &[u8; NOTE_BYTES]| (word(note, 0), LogPosition::new(word(note, 8), word(note, 16)));
     let bytes = fs::read(path).unwrap_or_default();
-    bytes.chunks_exact(NOTE_BYTES).map(note).collect()
+    bytes.as_chunks::<NOTE_BYTES>().0.iter().map(note).collect()
 }
 
 fn encode(number: u64, position: LogPosition) -> Vec<u8> {
