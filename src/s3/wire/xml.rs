@@ -145,12 +145,12 @@ fn read(bytes: &[u8], root: &str) -> std::result::Result<Element, Flaw> {
                 let ended = open.pop().ok_or("an element ends that has not begun")?;
                 open.last_mut().unwrap_or(&mut document).children.push(ended);
             }
-            Event::Text(part) => text.push_str(&part.decode()?),
-            Event::CData(part) => text.push_str(&part.decode()?),
+            Event::Text(part) => text.push_str(&part),
+            Event::CData(part) => text.push_str(&part),
             Event::GeneralRef(name) => match name.resolve_char_ref()? {
                 Some(one) => text.push(one),
                 None => {
-                    let name = name.decode()?;
+                    let name = name.into_inner();
                     let unknown = || format!("a `&` is written `&amp;`, and `&{name};` is no entity");
                     text.push_str(resolve_xml_entity(&name).ok_or_else(unknown)?);
                 }
@@ -175,12 +175,12 @@ fn read(bytes: &[u8], root: &str) -> std::result::Result<Element, Flaw> {
 /// Returns the element of a start tag. An attribute is refused, because it may have been meant as a filter or a
 /// condition. S3 has only those of namespaces, and the type of a `Grantee`, which each SDK spells in its own way.
 fn begin(start: &BytesStart<'_>) -> std::result::Result<Element, Flaw> {
-    let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
+    let name = start.local_name().into_inner().to_owned();
     // The check for repeated attributes takes quadratic time.
     for attribute in start.attributes().with_checks(false) {
         let key = attribute?.key;
         if key.as_namespace_binding().is_none() && name != "Grantee" {
-            let key = String::from_utf8_lossy(key.as_ref());
+            let key = key.into_inner();
             return Err(format!("`{name}` has the attribute `{key}`; write it as an element").into());
         }
     }
