@@ -43,7 +43,7 @@ done
 [ ${#engines[@]} -gt 0 ] || engines=(delta lance tantivy rocksdb prometheus postgres-archive git restic)
 for engine in "${engines[@]}"; do
     case $engine in
-        delta) pypi+=(deltalake==1.7.0 pyarrow==27.0.0) ;;
+        delta) pypi+=(deltalake==1.8.0 pyarrow==27.0.0) ;;
         lance) pypi+=(pylance==15.0.0 pyarrow==27.0.0) ;;
         tantivy) pypi+=(tantivy==0.27.0) ;;
         rocksdb) pypi+=(rocksdict==0.3.29) ;;

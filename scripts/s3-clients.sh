@@ -26,7 +26,7 @@
 #   --model         checks that the endpoint has a decision for each operation, header and parameter that botocore knows
 #
 # The script needs Python 3.11. It installs its packages, unless PYTHON names an interpreter that has them. Programs
-# come from Debian, as root, and from conda-forge, if micromamba is on PATH. npm brings the SDK for JavaScript.
+# come from Debian, as root, and from conda-forge, if micromamba is on PATH. The SDK for JavaScript needs Node.js 26.
 # A missing program is skipped in the ordinary work of all clients, and fails every other trial.
 # As root, the trial has a network of its own with only loopback, so no client reaches another host.
 set -euo pipefail
@@ -36,7 +36,7 @@ usage() {
     exit 2
 }
 
-binary='' program=ordinary flags=() named=() pypi=(boto3==1.45.11) debian=() conda=()
+binary='' program=ordinary flags=() named=() pypi=(boto3==1.45.15) debian=() conda=()
 while [ $# -gt 0 ]; do
     case $1 in
         --binary) binary=$(realpath -e "${2:?--binary needs a path}"); shift ;;
@@ -82,17 +82,17 @@ has() {
     esac
 }
 
-sdk=3.1200.0
+sdk=3.1203.0
 for client in "${clients[@]}"; do
     case $client in
         boto3) ;;
         aws) pypi+=(awscli==1.46.3) ;;
-        deltalake) pypi+=(deltalake==1.7.0 pyarrow==27.0.0) ;;
+        deltalake) pypi+=(deltalake==1.8.0 pyarrow==27.0.0) ;;
         pylance) pypi+=(pylance==15.0.0 pyarrow==27.0.0) ;;
         obstore) pypi+=(obstore==0.12.1) ;;
         pyarrow) pypi+=(pyarrow==27.0.0) ;;
         # A third party packs this extension, and DuckDB checks its makers' signature. conda-forge's build has none.
-        duckdb) pypi+=(duckdb==1.5.5 duckdb-extension-httpfs==1.5.5) ;;
+        duckdb) pypi+=(duckdb==2.0.0 duckdb-extension-httpfs==2.0.0) ;;
         s3cmd) pypi+=(s3cmd==2.4.0) ;;
         mountpoint) pypi+=(s3torchconnectorclient==1.5.0) ;;
         tensorstore) pypi+=(tensorstore==0.1.87) ;;
@@ -109,7 +109,7 @@ for client in "${clients[@]}"; do
         javascript)
             if ! has javascript && command -v npm >/dev/null; then
                 npm install --prefix "$target/node" --no-audit --no-fund --no-update-notifier --ignore-scripts \
-                    @aws-sdk/{client-s3@$sdk,lib-storage@3.1193.0,s3-request-presigner@3.1184.0}
+                    @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@$sdk
             fi
             ;;
         old-botocore)
