@@ -20,16 +20,16 @@ use segments::registration;
 mod segments;
 
 /// Compiler with which the numbers were recorded. Another one makes other code.
-const COMPILER: &str = "1.95";
+const COMPILER: &str = "1.100";
 /// Paths, and the instructions of the product's code in thousands.
 const RECORDED: [(&str, u64); 7] = [
-    ("digest", 31_948),
-    ("apply", 34_151),
-    ("log_append", 27_436),
-    ("chunks_received", 2_933),
-    ("small_files_received", 12_996),
-    ("small_files_pulled", 10_939),
-    ("small_files_registered", 29_821),
+    ("digest", 31_430),
+    ("apply", 32_956),
+    ("log_append", 28_305),
+    ("chunks_received", 2_850),
+    ("small_files_received", 13_749),
+    ("small_files_pulled", 11_966),
+    ("small_files_registered", 29_449),
 ];
 
 #[test]
