@@ -15,7 +15,8 @@ use crate::wait::until_some;
 #[track_caller]
 pub fn built(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("this test");
-    let path = test.ancestors().nth(2).expect("the folder of the profile").join(name);
+    // A test program is in `PROFILE/build/PACKAGE/HASH/out`.
+    let path = test.ancestors().nth(5).expect("the folder of the profile").join(name);
     let modified = |path: &Path| fs::metadata(path).and_then(|facts| facts.modified()).ok();
     // The rule for make(1) that cargo writes beside the file: `FILE: SOURCE SOURCE`.
     let rule = fs::read_to_string(path.with_extension("d")).unwrap_or_default().replace("\\ ", "\0");
