@@ -38,8 +38,9 @@ pub(super) trait With: Sized {
 
 impl With for Answer {
     fn with(mut self, name: impl AsRef<str>, value: impl Display) -> Self {
+        // As a string, the crate `http` would refuse a value beyond ASCII, such as the name of a download.
         if let (Ok(name), Ok(value)) =
-            (HeaderName::try_from(name.as_ref()), HeaderValue::try_from(value.to_string()))
+            (HeaderName::try_from(name.as_ref()), HeaderValue::try_from(value.to_string().into_bytes()))
         {
             self.headers_mut().insert(name, value);
         }
@@ -129,5 +130,18 @@ impl From<LocateError> for Error {
             LocateError::Busy => Code::SlowDown.because(error),
             _ => Code::ServiceUnavailable.because(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_keeps_a_value_beyond_ascii_and_takes_no_line_break() {
+        let name = "attachment; filename=\"résumé.pdf\"";
+        let answer = empty(StatusCode::OK).with("content-disposition", name).with("expires", "a\r\nb: c");
+        let headers = Vec::from_iter(answer.headers().values().map(HeaderValue::as_bytes));
+        assert_eq!(headers, [name.as_bytes()]);
     }
 }

@@ -20,8 +20,9 @@ const CREDENTIAL: &str = "AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_reques
 const THEN: u64 = 1_369_353_600;
 
 pub(super) fn head(method: Method, uri: &str, headers: &[(&str, &str)]) -> Head {
-    let headers =
-        headers.iter().map(|(name, value)| (name.parse().expect("a name"), value.parse().expect("a value")));
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.parse().expect("a name"), value.as_bytes().try_into().expect("a value")));
     Head::new(method, uri.parse().expect("an address"), HeaderMap::from_iter(headers), None).expect("a head")
 }
 
@@ -149,6 +150,7 @@ fn a_broken_document_gets_its_reason_and_the_attributes_of_sdks_pass() {
         (&b"<a>r&d</a>"[..], "at byte"),
         (b"<a>&x;</a>", "`&amp;`"),
         (b"<a><b></a>", "`</b>`"),
+        (b"<a>&#0;</a>", "character"),
         (b"<a>", "`a` is not closed"),
         (b"<\0a\0/\0>\0", "UTF-8"),
         (b"\xff\xfe", "UTF-8"),

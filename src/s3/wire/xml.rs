@@ -1,5 +1,6 @@
 //! XML: a writer for answers, and a reader for the documents that clients send.
 
+use std::error::Error;
 use std::fmt::{self, Display, Write};
 
 use quick_xml::Reader;
@@ -32,7 +33,7 @@ pub(crate) struct Element {
 }
 
 /// Reason why a body is no document. The client gets it as a text.
-type Flaw = Box<dyn std::error::Error>;
+type Flaw = Box<dyn Error>;
 
 /// Writer that keeps text from becoming markup.
 struct Escaping<'a>(&'a mut String);
@@ -105,7 +106,7 @@ impl Element {
     /// Reads a document with this root.
     pub(crate) fn parse(bytes: &[u8], root: &str) -> Result<Self> {
         read(bytes, root).map_err(|flaw| {
-            let flaw = flaw.to_string();
+            let flaw = cause(&*flaw).to_string();
             Code::MalformedXML
                 .because(format_args!("the body is no XML document `{root}`: {flaw:.FLAW_CHARS_MAX$}"))
         })
@@ -121,6 +122,11 @@ impl Element {
     }
 }
 
+/// Returns the cause of an error of quick-xml, whose own text has only its class.
+fn cause<'a>(error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+    error.source().unwrap_or(error)
+}
+
 fn read(bytes: &[u8], root: &str) -> std::result::Result<Element, Flaw> {
     let text = std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     let mut reader = Reader::from_str(text.ok_or("its encoding is not UTF-8")?);
@@ -131,7 +137,7 @@ fn read(bytes: &[u8], root: &str) -> std::result::Result<Element, Flaw> {
     loop {
         let text = &mut open.last_mut().unwrap_or(&mut document).text;
         let event = reader.read_event();
-        match event.map_err(|error| format!("at byte {}: {error}", reader.error_position()))? {
+        match event.map_err(|error| format!("at byte {}: {}", reader.error_position(), cause(&error)))? {
             Event::Start(start) => {
                 count += 1;
                 if open.len() >= DEPTH_MAX || count > ELEMENTS_MAX {

@@ -243,7 +243,7 @@ impl Endpoint {
         let config = request.config().timeout_resolve(time).timeout_connect(time).timeout_recv_response(time);
         let request = config.timeout_per_read(time).timeout_per_write(time).build();
         match token {
-            Some(token) => request.header("Authorization", format!("Bearer {token}")),
+            Some(token) => request.header("Authorization", format!("Bearer {token}").into_bytes()),
             None => request,
         }
     }
