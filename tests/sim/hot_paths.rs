@@ -21,10 +21,11 @@ mod segments;
 
 /// Compiler with which the numbers were recorded. Another one makes other code.
 const COMPILER: &str = "1.100";
-/// Paths, and the instructions of the product's code in thousands.
+/// Paths, and the instructions of the product's code in thousands. A loop of the standard library counts only where it
+/// is inlined, which differs between builds. So `apply` has the higher of its two counts; the other is 32,956.
 const RECORDED: [(&str, u64); 7] = [
     ("digest", 31_430),
-    ("apply", 32_956),
+    ("apply", 36_946),
     ("log_append", 28_305),
     ("chunks_received", 2_850),
     ("small_files_received", 13_749),
