@@ -371,7 +371,8 @@ enum RingwayResult ringway_events_now(const struct RingwayEngine *engine,
 
 // Calls `function` for each event after `cursor`, in order, on the calling thread. Waits up to `timeout_millis` for
 // the first one, and returns `RINGWAY_RESULT_END` if there is none. With 0, the call delivers the events that exist
-// already. A reader that is too far behind gets `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
+// already, and waits up to a second until the shard has written them. A reader that is too far behind gets
+// `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
 enum RingwayResult ringway_events(const struct RingwayEngine *engine,
                                   uint32_t shard,
                                   const char *cursor,

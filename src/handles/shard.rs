@@ -276,7 +276,8 @@ impl ShardAdmin<'_> {
     }
 
     /// Polls the events that [`Shard::follow`] streams, and waits at most `within` for the first one. The list is empty
-    /// if none has come. Events that exist already are returned also with a time of zero.
+    /// if none has come. Events that exist already are returned also with a time of zero. The call waits up to a
+    /// second until the shard has written them.
     pub fn events_within(self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
         self.shard.ask_with(Need::Read, async move |shard, replier| {
             answer_events(shard, after, Some(within), replier).await

@@ -203,6 +203,8 @@ pub const EVENT_FILES_MAX: usize = 16;
 /// Interval between flushes of the events. A power cut may take the events since the last flush, and consumers learn of
 /// a gap.
 pub const EVENTS_SYNC_INTERVAL: Nanos = Nanos::from_secs(1);
+/// Longest time for which a poll waits until the events that exist are written.
+pub const EVENTS_WRITTEN_WAIT: Nanos = Nanos::from_secs(1);
 /// Scans of a directory that keeps changing before its comparison is given up.
 pub const CUT_SCANS_MAX: usize = 8;
 /// Attempts to open a segment whose file is replaced or removed after it was located.

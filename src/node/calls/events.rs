@@ -16,6 +16,10 @@ pub(crate) async fn answer_events(
     replier: Replier<Result<Vec<Event>, EventsError>>,
 ) {
     let until = within.map(|within| Core::current().now().plus(within));
+    if until.is_some() {
+        // The caller of a poll may ask only once, and expects the events of the changes that were confirmed to it.
+        shard.events.wait_for_existing(after).await;
+    }
     loop {
         let events = events(shard, after).await;
         let is_over = until.is_some_and(|until| Core::current().now() >= until);

@@ -7,7 +7,7 @@ use super::codec::{decode_event, encode_event};
 use super::log::{EventsGone, Local};
 use super::state::{EventWriter, Events};
 use crate::base::ids::{Nanos, SegmentId};
-use crate::base::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
+use crate::base::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL, EVENTS_WRITTEN_WAIT};
 use crate::base::problems::{Problem, ProblemReporter};
 use crate::shard::types::event::{Event, EventCursor, EventKind};
 use crate::state::manifest::State;
@@ -34,6 +34,13 @@ impl Events {
             .take(EVENTS_MAX)
             .map(|(number, life, bytes)| decode_event(&bytes, EventCursor { life, number }));
         told.collect::<Result<_, _>>().map_err(|_| EventsGone)
+    }
+
+    /// Waits until `after` returns the events that exist now after a place, but at most `EVENTS_WRITTEN_WAIT`.
+    pub async fn wait_for_existing(&self, place: EventCursor) {
+        let last = self.log.borrow().end().number.min(place.number.saturating_add(EVENTS_MAX as u64));
+        let is_written = || (self.log.borrow().deliverable().max(place.number) >= last).then_some(());
+        let _either = timeout(EVENTS_WRITTEN_WAIT, self.replica.changed.until(is_written)).await;
     }
 
     /// Returns the place after the last event, as soon as the manifest here has caught up with the events. After a

@@ -372,9 +372,14 @@ impl EventLog {
             return Ok(None);
         }
         let passed = usize::try_from(place.number - in_memory).map_err(|_| EventsGone)?;
-        let told = if self.refused { self.last } else { self.written };
+        let told = self.deliverable();
         let told = self.latest.iter().skip(passed).take_while(|event| event.cursor.number <= told);
         Ok(Some(told.take(EVENTS_MAX).cloned().collect()))
+    }
+
+    /// Returns the number of the last event that consumers may receive.
+    pub fn deliverable(&self) -> u64 {
+        if self.refused { self.last } else { self.written }
     }
 
     /// Returns all events that are not written, and the head of a file that would begin with them.

@@ -49,6 +49,7 @@ mod one_way;
 mod parted;
 mod paused_writes;
 mod placed;
+mod polled_events;
 mod prompt;
 mod ranges;
 mod readers;

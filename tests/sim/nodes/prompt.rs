@@ -15,7 +15,7 @@ use super::host::{poll, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 
-const SHARD: ShardId = ShardId(0);
+pub const SHARD: ShardId = ShardId(0);
 /// Size of a file whose content is too long for the log, so that replicas fetch it.
 const FILE_BYTES: usize = 30_000;
 /// Time for a few elections. A follower that keeps its stream to the old leader waits for `IDLE_TIMEOUT`.
@@ -24,7 +24,7 @@ const ANSWERED_WITHIN: Nanos = Nanos(IDLE_TIMEOUT.0 / 5);
 const SYNCED_WITHIN: Nanos = Nanos(BACKOFF_MAX.0 / 15);
 
 /// Returns an idle cluster, the leader of its shard, and the two followers.
-fn quiet(seed: u64) -> Result<(Cluster, NodeId, [NodeId; 2]), Found> {
+pub fn quiet(seed: u64) -> Result<(Cluster, NodeId, [NodeId; 2]), Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     assert!(cluster.until(secs(20), |cluster| cluster.is_founded())?, "it is founded");
@@ -34,7 +34,7 @@ fn quiet(seed: u64) -> Result<(Cluster, NodeId, [NodeId; 2]), Found> {
 }
 
 /// Seals a file and asks for its registration once. `Cluster::ask` would repeat a request that fails.
-fn register(
+pub fn register(
     cluster: &mut Cluster,
     node: NodeId,
     path: &str,
