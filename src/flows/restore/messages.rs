@@ -154,7 +154,9 @@ impl TransferStop {
 
 impl From<ChangeError> for TransferStop {
     fn from(error: ChangeError) -> Self {
-        let kind = if error.is_retryable() || error == ChangeError::Stopped {
+        // An error of the disk may pass, as a lack of descriptors does.
+        let kind = if error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::Disk { .. })
+        {
             StopKind::Unavailable
         } else if matches!(error, ChangeError::Elsewhere(_) | ChangeError::NotHolder { .. }) {
             StopKind::Elsewhere

@@ -127,6 +127,16 @@ fn slow_a_full_node_deletes_its_copy_of_a_shard_that_has_moved() {
     assert_eq!(play(910_163, plan).1, Ok(()));
 }
 
+/// A node lacks descriptors for a moment. The restore ended for good, although a retry succeeds.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_restore_goes_on_after_a_lack_of_descriptors() {
+    let plan = Plan::drawn(53);
+    assert!(plan.has(Item::Restores) && plan.has(Item::Shortage));
+    assert_eq!(play(53, plan).1, Ok(()));
+}
+
 /// A kill had left landings without their records, and the full disk took none. Their files stayed after a move.
 #[cfg(feature = "all-tests")]
 #[test]
