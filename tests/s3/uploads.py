@@ -27,7 +27,8 @@ BYTES_BEFORE, BYTES_AFTER = 80 * MIB, 40 * MIB + 8000
 
 def aws2(_cluster):
     # The program has its own interpreter, and the trial's packages include version 1.
-    return ["env", "PYTHONPATH=", "aws", "s3", "cp", "-", f"s3://{BUCKET}/{KEY}"]
+    # docs/reference/s3-clients.md has the reason for the attempts.
+    return ["env", "PYTHONPATH=", "AWS_MAX_ATTEMPTS=12", "aws", "s3", "cp", "-", f"s3://{BUCKET}/{KEY}"]
 
 
 def clickhouse(cluster):
