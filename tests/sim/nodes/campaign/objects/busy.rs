@@ -24,12 +24,14 @@ const DESCRIPTORS_MAX: usize = 260;
 
 impl Run {
     pub fn play_busy_store(&mut self) -> Result<(), Found> {
-        let (holders, bytes) = (self.cluster.holders(SHARD), content(0, CHUNK_BYTES + 100));
+        let bytes = content(0, CHUNK_BYTES + 100);
         let mut paths = Vec::from_iter((0..KEYS).map(|key| format!("busy/{key}/x")));
         let first =
             || paths.iter().fold(Batch::new().put(LARGE, bytes.to_vec()), |all, path| all.put(path, "x"));
         self.commit_busy(&[], first)?.map_err(|error| found("takes_writes", error.to_string()))?;
         self.cluster.go_on(secs(5))?;
+        // Placement may have moved the shard meanwhile.
+        let holders = self.cluster.holders(SHARD);
         if holders.len() > 1 {
             let node = holders[self.choose(holders.len() as u64) as usize];
             assert!(self.cluster.sim.host(node).disk.rot(&file(SHARD, LARGE), 50, 1));
