@@ -310,9 +310,7 @@ impl<H: Host> Keeper<H> {
             }
             let Some(before) = self.tree.entries.get(path) else { continue };
             tenure
-                .gone
-                .0
-                .extend(before.shape().filter(|_| entry.is_none()).map(|shape| (path.clone(), shape)));
+                .add_gone(before.shape().filter(|_| entry.is_none()).map(|shape| (path.clone(), shape)), now);
             for (_, piece) in
                 before.pieces().iter().enumerate().filter(|(at, piece)| pieces.get(*at) != Some(piece))
             {

@@ -233,7 +233,7 @@ impl<H: Host> Keeper<H> {
         self.delete(vec![Change::Register(NewSegment::at(&path).with_attributes(0o600, self.host.wall()))])
             .await?;
         tenure.useless.remove(&path);
-        self.garbage.add(path, Cause::Deleted, self.host.now());
+        self.garbage.add(path, Cause::Deleted, tenure.gone_at);
         Ok(())
     }
 

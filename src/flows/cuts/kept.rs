@@ -336,7 +336,7 @@ impl<H: Host> Keeper<H> {
         one.segments.difference(&needed).for_each(|path| self.garbage.add(path.clone(), cause, now));
         if cause == Cause::Deleted && !one.lost.is_empty() {
             let gone = one.tree.entries.iter().filter(|(path, _)| !self.tree.entries.contains_key(*path));
-            tenure.gone.0.extend(gone.filter_map(|(path, entry)| Some((path.clone(), entry.shape()?))));
+            tenure.add_gone(gone.filter_map(|(path, entry)| Some((path.clone(), entry.shape()?))), now);
         }
         Ok(())
     }

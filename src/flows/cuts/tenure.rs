@@ -21,7 +21,7 @@ use crate::node::state::section::HandOverDelay;
 use crate::shard::types::change::{ChangeError, Committed};
 use crate::shard::types::reply::Reply;
 use crate::state::cluster::LeaseId;
-use crate::store::blocking::outline::Outline;
+use crate::store::blocking::outline::{Outline, Shape};
 
 /// Data and deletions without a new marker wait until the directory has been quiet for so long, but not for ever.
 const DATA_QUIET: Nanos = Nanos::from_secs(1);
@@ -45,6 +45,8 @@ pub(super) struct Tenure {
     pub(super) unreadable: BTreeSet<String>,
     /// Deleted folders and links that no segment tells the trash about yet.
     pub(super) gone: Outline,
+    /// Time of the first of these deletions.
+    pub(super) gone_at: Nanos,
     /// Last time at which the disks had room, or garbage that makes some.
     pub(super) full_since: Nanos,
     /// Hidden files that no replica can use. They may be registered.
@@ -75,6 +77,14 @@ impl Tenure {
     pub(super) fn next_id(&mut self) -> Id {
         self.last_id.serial += 1;
         self.last_id
+    }
+
+    /// Notes deleted folders and links. `now` is the time at which their files have become garbage.
+    pub(super) fn add_gone(&mut self, shapes: impl IntoIterator<Item = (String, Shape)>, now: Nanos) {
+        if self.gone.0.is_empty() {
+            self.gone_at = now;
+        }
+        self.gone.0.extend(shapes);
     }
 }
 
@@ -144,6 +154,7 @@ impl<H: Host> Keeper<H> {
             copied: BTreeSet::new(),
             unreadable: BTreeSet::new(),
             gone: Outline::default(),
+            gone_at: Nanos(0),
             full_since: now,
             useless: BTreeSet::new(),
             abandoned: Vec::new(),

@@ -308,3 +308,34 @@ fn a_list_follows_the_cut_of_earlier_deletions() {
         Ok(())
     });
 }
+
+/// The time of an outline began with its registration, after that of its files. A restore in between brought the files
+/// back from the trash without their links, and without the modes of their folders.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_deleted_folder_leaves_the_manifest_no_later_than_its_file() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut script = Script::new(seed)?;
+        let writer = script.writer;
+        let lists = |script: &Script, part: &str| {
+            let shard = script.cluster.shard(writer, script.markers.shard).expect("it runs");
+            shard.group().machine().borrow().entries(None).any(|entry| entry.path().as_str().contains(part))
+        };
+        script.site(writer).files.make_folder(At::Directory("old")).expect("made");
+        script.site(writer).files.append(At::Directory("old/file"), b"old").expect("written");
+        script.commit(&[], &[]);
+        script.until("a cut has the file", |script| lists(script, "old%2Ffile"))?;
+        let slow = Rule::new(Fault::Slow(secs(2))).on(OpKind::Open).path("/gone-");
+        script.cluster.sim.fault(writer, slow);
+        script.remove("old/file");
+        script.remove("old");
+        script.commit(&[], &[]);
+        script.until("the outline is registered", |script| lists(script, "/gone-"))?;
+        let later = script.cluster.sim.now().plus(secs(30));
+        script.until("half a minute has passed", |script| script.cluster.sim.now() > later)?;
+        script.until("the file's piece is deleted", |script| !lists(script, "old%2Ffile"))?;
+        assert!(!lists(&script, "/gone-"), "the trash gets the file without its folder");
+        Ok(())
+    });
+}
