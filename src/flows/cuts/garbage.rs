@@ -71,6 +71,15 @@ impl Garbage {
             *noted = (due, cause);
         }
     }
+
+    /// Lets the time of the files that were deleted since a moment begin again. They are then due with their outline.
+    fn renew_deleted(&mut self, since: Nanos, now: Nanos) {
+        for (due, cause) in self.all.values_mut() {
+            if *cause == Cause::Deleted && *due >= since.plus(RETENTION) {
+                *due = now.plus(RETENTION);
+            }
+        }
+    }
 }
 
 impl<H: Host> Keeper<H> {
@@ -233,7 +242,9 @@ impl<H: Host> Keeper<H> {
         self.delete(vec![Change::Register(NewSegment::at(&path).with_attributes(0o600, self.host.wall()))])
             .await?;
         tenure.useless.remove(&path);
-        self.garbage.add(path, Cause::Deleted, tenure.gone_at);
+        let now = self.host.now();
+        self.garbage.add(path, Cause::Deleted, now);
+        self.garbage.renew_deleted(tenure.gone_at, now);
         Ok(())
     }
 
