@@ -13,7 +13,7 @@ use super::job::RestoreJob;
 use super::members::{self, PIECE_BYTES, Question, ask_for_bytes};
 use super::messages::{FedPiece, Phase, Stop, WantedPiece};
 use crate::base::ids::{NodeId, ShardId};
-use crate::flows::restore::past::Place;
+use crate::flows::restore::migrate::Place;
 use crate::flows::restore::{Incoming, Payload, segment_id};
 use crate::flows::undelete::TrashSource;
 use crate::handles::engine::Engine;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
 
-use super::past::Place;
+use super::migrate::Place;
 use super::writer::{Step, is_same};
 use crate::base::ids::NodeId;
 use crate::shard::types::buckets::{BucketRoom, BucketVersion};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use support::chance::Chance;
 
-use super::past::{Evidence, NodeNotes, Place};
-use super::plan::{Plan, Supply};
+use super::evidence::{Evidence, NodeNotes, Place};
 use crate::base::buckets::{Life, LogClock, NotedRange, Stamp};
 use crate::base::ids::NodeId;
+use crate::flows::restore::plan::{Plan, Supply};
 use crate::shard::types::buckets::{BucketNote, BucketRoom, BucketVersion, LivePage};
 
 const ERA: Stamp = Stamp { index: 1, time: 10 };

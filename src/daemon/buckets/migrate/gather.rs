@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::list::ask_for_figures;
-use super::members::{self, Question, ask, ask_each};
 use crate::base::buckets::{NotedRange, bucket_of, reach};
 use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::daemon::buckets::list::ask_for_figures;
+use crate::daemon::buckets::members::{self, Question, ask, ask_each};
 use crate::daemon::http::{Refusal, unavailable};
-use crate::flows::restore::past::{Evidence, NodeNotes};
+use crate::flows::restore::migrate::{Evidence, NodeNotes};
 use crate::flows::undelete::{TrashSelection, TrashSource};
 use crate::handles::engine::Engine;
 use crate::s3::record_of;
@@ -17,7 +17,7 @@ use crate::store::segment::TrashCause;
 /// Returns the record of a bucket, and its keys with a prefix, from the first holder that answers.
 ///
 /// The pages are of different moments. A version that goes meanwhile has a note by the index of the result.
-pub(super) fn live(engine: &Engine, shard: ShardId, bucket: &str, prefix: &str) -> Result<LivePage, Refusal> {
+pub(crate) fn live(engine: &Engine, shard: ShardId, bucket: &str, prefix: &str) -> Result<LivePage, Refusal> {
     let mut refusal = unavailable(format!("no node has shard {shard}"));
     for node in members::holders(engine, shard)? {
         match live_at(engine, node, shard, bucket, prefix) {
@@ -29,7 +29,7 @@ pub(super) fn live(engine: &Engine, shard: ShardId, bucket: &str, prefix: &str) 
 }
 
 /// Returns all that these members know of the past of a bucket's keys with a prefix.
-pub(super) fn evidence(
+pub(crate) fn evidence(
     engine: &Engine,
     nodes: &[NodeId],
     shard: ShardId,
