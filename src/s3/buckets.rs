@@ -84,13 +84,13 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
         )?;
     }
     let adoption = call.rules.settings.adopts_folders.then(|| Attempt::plain(call));
-    if !make(shard, bucket, &attempt(call), adoption.as_ref()).await? {
+    if !make(shard, bucket, &attempt(call), adoption.as_ref(), Batch::new).await? {
         attempt(call).end_earlier(shard).await?;
     }
     Ok(created(bucket))
 }
 
-/// Makes a bucket as CreateBucket does, for an operator. Returns false if it exists.
+/// Makes a bucket as CreateBucket does, for an operator. Returns false if it exists. It may use the reserve, as a restore on a full disk must.
 ///
 /// # Errors
 /// The status of HTTP that S3 would answer with, and the reason.
@@ -100,12 +100,20 @@ pub(crate) async fn make_bucket(
     adopts: bool,
 ) -> std::result::Result<bool, (u16, String)> {
     let attempt = Attempt { token: None, turn: None, has_left: Arc::new(|| false), grant: None };
-    let made = make(shard, bucket, &attempt, adopts.then_some(&attempt)).await;
+    let made =
+        make(shard, bucket, &attempt, adopts.then_some(&attempt), || Batch::new().using_reserve()).await;
     made.map_err(|error| (error.code.status().as_u16(), error.message))
 }
 
 /// Makes a bucket, and returns false if it exists. With an `adoption`, the bucket takes the files in its folder over.
-async fn make(shard: &Shard, bucket: &str, attempt: &Attempt, adoption: Option<&Attempt>) -> Result<bool> {
+/// `empty` begins the batch.
+async fn make(
+    shard: &Shard,
+    bucket: &str,
+    attempt: &Attempt,
+    adoption: Option<&Attempt>,
+    empty: fn() -> Batch,
+) -> Result<bool> {
     let record = record_of(bucket);
     let folder = format!("the shard has other files under the name {bucket:?}");
     for _ in 0..RACES_MAX {
@@ -122,7 +130,7 @@ async fn make(shard: &Shard, bucket: &str, attempt: &Attempt, adoption: Option<&
         // An interrupted restore leaves rules without their bucket. They must not take the keys of this one.
         let former_rules = find(shard, &format!("{BUCKET_EXPIRY}{bucket}")).await?;
         let batch = || async {
-            let batch = Batch::new().require(Condition::not_registered(&record));
+            let batch = empty().require(Condition::not_registered(&record));
             let batch = former_rules.iter().fold(batch, |batch, rules| batch.delete(&rules.path));
             let batch = match &left {
                 Some(file) => batch.require(Condition::segment(bucket, file.id)).delete(bucket),

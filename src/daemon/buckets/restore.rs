@@ -321,7 +321,8 @@ impl Restore<'_> {
         let record = find(&shard, &record_of(bucket))?.ok_or_else(gone)?.id;
         begun.record = record.to_string();
         let content = serde_json::to_vec(&begun).expect("plain values serialise");
-        commit(&shard, || Batch::new().put(self.path(), content.clone())).map_err(stop_for)?;
+        commit(&shard, || Batch::new().using_reserve().put(self.path(), content.clone()))
+            .map_err(stop_for)?;
         tracing::info!(
             bucket,
             source = begun.bucket,

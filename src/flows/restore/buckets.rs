@@ -26,7 +26,8 @@ pub(super) async fn make_way(shard: &Shard, steps: &[&Step]) -> Result<Vec<bool>
     for (bucket, marker) in find(shard, buckets.collect()).await? {
         if is_marker(&marker.labels) {
             let attempt = |token: String| {
-                let batch = Batch::new().once(token).require(Condition::segment(&bucket, marker.id));
+                let batch =
+                    Batch::new().once(token).using_reserve().require(Condition::segment(&bucket, marker.id));
                 let batch = batch.delete(&bucket);
                 shard.commit(if has_record(&bucket) { batch } else { batch.put(record_of(&bucket), "") })
             };

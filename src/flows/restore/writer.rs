@@ -40,7 +40,7 @@ pub(crate) struct Step {
     pub(crate) present: Option<(u64, u32)>,
     /// Version that the path gets, under its own path. `None` deletes the path.
     pub(crate) wanted: Option<BucketVersion>,
-    /// Whether the target's shard still has that version, so that a copy needs no bytes.
+    /// Whether the target's shard has that version, as a key or as a kept version, so that a copy needs no bytes.
     pub(crate) is_copy: bool,
     /// Time and tier that the object gets back. Without them, it is a new put.
     pub(crate) first_put: Option<FirstPut>,
@@ -150,8 +150,11 @@ impl Writer {
     }
 
     async fn commit(&self, changes: &[&Change]) -> Result<(), ChangeError> {
+        let has_contents = changes.iter().any(|change| change.payload.is_some());
         let attempt = |token: String| {
-            let guarded = self.guard.iter().cloned().fold(Batch::new().once(token), Batch::require);
+            let batch = Batch::new().once(token);
+            let batch = if has_contents { batch } else { batch.using_reserve() };
+            let guarded = self.guard.iter().cloned().fold(batch, Batch::require);
             self.shard.commit(changes.iter().fold(guarded, |batch, change| change.add_to(batch)))
         };
         repeat(&self.shard, attempt).await.map(drop)
@@ -212,9 +215,11 @@ impl Change {
         });
         let Some(wanted) = wanted else { return batch.delete(path).reason("restore") };
         let Some(payload) = &self.payload else {
-            return batch
-                .require(Condition::segment(&wanted.path, segment_id(wanted.id)))
-                .copy(&wanted.path, path);
+            return batch.require(Condition::segment(&wanted.path, segment_id(wanted.id))).copy_again(
+                &wanted.path,
+                path,
+                first_put.map(|first| first.at),
+            );
         };
         let tier = first_put.map_or(0, |first| first.tier);
         let new = NewSegment { tier, labels: wanted.labels.clone(), ..NewSegment::at(path) };
@@ -254,13 +259,14 @@ pub(crate) fn segment_id(id: (u64, u32)) -> SegmentId {
     SegmentId { index: LogIndex(id.0), ordinal: id.1 }
 }
 
-/// Returns the most bytes that a change takes in its entry. A copy of a small key may carry the content.
+/// Returns the most bytes that a change takes in its entry.
 fn entry_bytes(step: &Step) -> u64 {
     let labels = step.wanted.iter().flat_map(|version| &version.labels);
     let texts =
         4 * step.path.len() + labels.map(|(name, value)| name.len() + value.len() + 16).sum::<usize>();
     let content = match &step.wanted {
-        Some(_) if step.is_copy => INLINE_FILE_BYTES_MAX,
+        // Two conditions name the source.
+        Some(source) if step.is_copy => 2 * source.path.len() as u64,
         Some(version) if version.bytes <= INLINE_FILE_BYTES_MAX => version.bytes,
         Some(_) | None => 0,
     };

@@ -60,16 +60,16 @@ impl Objects {
             Box::pin(self.secure_results(files, results, timeout, Patience::WhileBytesMove(timeout))).await?;
         }
         if !batch.contents.is_empty() {
-            self.wait_for_landings(Replication::waiting_in_log, timeout).await?;
+            self.wait_for_landings(batch, Replication::waiting_in_log, timeout).await?;
         }
         let mut uploaded = self.take_small(batch).await;
         let large = uploaded.iter().filter(|one| one.is_none()).count();
         if large > 0 || batch.steps.iter().any(|step| step.source().is_some()) {
             // A copy of an empty object, or of one that has not landed, lands as a small put does.
             let backlog = |of: &Replication| of.waiting_for_sources().max(of.waiting_in_log());
-            self.wait_for_landings(backlog, timeout).await?;
+            self.wait_for_landings(batch, backlog, timeout).await?;
         }
-        let _room = self.admit(&uploaded).await?;
+        let _room = if batch.uses_reserve { None } else { self.admit(&uploaded).await? };
         let mut streams = BatchStreams::default();
         if large > 0 {
             batch.check_length(large)?;
@@ -134,7 +134,7 @@ impl Objects {
         timeout: Nanos,
     ) -> Result<Option<Committed>, ChangeError> {
         if !plan.sources.is_empty() && !broken::is(Broken::ObjectNamedEarly) {
-            Box::pin(self.secure_sources(&mut plan, timeout)).await?;
+            Box::pin(self.secure_sources(batch, &mut plan, timeout)).await?;
         }
         let since = streams.confirm().await?;
         self.proposals.check_right(lost_before)?;

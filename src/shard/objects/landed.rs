@@ -14,12 +14,19 @@ use crate::shard::types::change::{ChangeError, Committed, Durability};
 const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
 
 impl Objects {
-    /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
-    pub(super) async fn secure_sources(&self, plan: &mut Plan, timeout: Nanos) -> Result<(), ChangeError> {
+    /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again,
+    /// unless the batch is one of a restore.
+    pub(super) async fn secure_sources(
+        &self,
+        batch: &Batch,
+        plan: &mut Plan,
+        timeout: Nanos,
+    ) -> Result<(), ChangeError> {
         let has_landed = |id| self.replication.has_reached(Durability::LandedQuorum, &[id]);
         let logged = plan
             .sources
             .iter()
+            .filter(|_| !batch.is_of_restore)
             .filter(|(_, source)| self.replication.is_inline(source) && !has_landed(source.id));
         for (at, source) in logged.take(INLINE_CHANGES_MAX) {
             let found =

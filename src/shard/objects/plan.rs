@@ -185,7 +185,8 @@ impl Plan {
 pub(super) fn check_batch(batch: &Batch) -> Result<(), ChangeError> {
     batch.check_length(0)?;
     for (ordinal, step) in (0..).zip(&batch.steps) {
-        for path in step.source().into_iter().chain([step.path()]) {
+        let is_restored = batch.is_of_restore && matches!(step, Step::Copy { .. });
+        for path in step.source().filter(|_| !is_restored).into_iter().chain([step.path()]) {
             check_path(path)?;
             if batch.is_of_upload && UploadPath::parse(path).is_some() {
                 continue;

@@ -97,13 +97,17 @@ impl Objects {
     /// only while the rest of one large batch shrinks.
     pub(super) async fn wait_for_landings(
         &self,
+        batch: &Batch,
         backlog: fn(&Replication) -> usize,
         timeout: Nanos,
     ) -> Result<(), ChangeError> {
+        let uses_reserve = batch.uses_reserve;
         let end = || match backlog(&self.replication) {
             ..PUTS_UNLANDED_MAX => Some(Ok(())),
             _ if !self.replication.takes_no_data() => None,
             _ if self.replication.passes_puts_on() => Some(Ok(())),
+            // Committed objects land in the reserve, so the backlog shrinks.
+            _ if uses_reserve => None,
             _ => Some(Err(ChangeError::from(FullDisks::Own))),
         };
         loop {
@@ -115,6 +119,9 @@ impl Objects {
             match Box::pin(uring::timeout(timeout, self.replica.changed.until(end))).await {
                 Ok(result) => return result,
                 Err(_) if backlog(&self.replication) < before => {}
+                Err(_) if uses_reserve && self.replication.takes_no_data() => {
+                    return Err(ChangeError::from(FullDisks::Own));
+                }
                 Err(_) => return Err(ChangeError::TooMany),
             }
         }
@@ -142,7 +149,7 @@ impl Objects {
     /// Takes the contents that travel in the entry, and digests them. The others are `None`.
     pub(super) async fn take_small(&self, batch: &mut Batch) -> Vec<Option<Uploaded>> {
         // Each copy of a small file may carry its content again.
-        let copies = batch.steps.iter().filter_map(Step::source).count();
+        let copies = batch.steps.iter().filter_map(Step::source).filter(|_| !batch.is_of_restore).count();
         let mut room = PUT_BYTES_INLINE_MAX.saturating_sub(copies * INLINE_FILE_BYTES_MAX as usize);
         let mut small = Vec::with_capacity(batch.contents.len());
         let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));

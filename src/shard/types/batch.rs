@@ -40,6 +40,10 @@ pub struct Batch {
     pub(crate) compacts: bool,
     /// Whether the batch may change the records and parts of uploads.
     pub(crate) is_of_upload: bool,
+    /// Whether the batch is one of a restore. Its copies may have kept versions as sources, and never carry bytes.
+    pub(crate) is_of_restore: bool,
+    /// Whether the batch needs so little room that a disk at its reserve takes it.
+    pub(crate) uses_reserve: bool,
     /// Durability to wait for after the commit. `None` is a majority.
     pub(crate) durability: Option<Durability>,
     /// First wrong use of the builder, which the commit reports.
@@ -168,6 +172,26 @@ impl Batch {
     pub fn unless_left(mut self, has_left: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
         self.caller = Some(Caller::new(has_left));
         self
+    }
+
+    /// Marks the batch as one of a restore, whose copies may have kept versions as their sources.
+    #[doc(hidden)]
+    pub fn of_restore(mut self) -> Self {
+        self.is_of_restore = true;
+        self
+    }
+
+    /// Lets a disk at its reserve take the batch. This is for copies, and for the small objects that describe a bucket.
+    #[doc(hidden)]
+    pub fn using_reserve(mut self) -> Self {
+        self.uses_reserve = true;
+        self
+    }
+
+    /// Copies an object for a restore. With `at`, the copy gets that time.
+    pub(crate) fn copy_again(mut self, from: &str, to: &str, at: Option<UnixNanos>) -> Self {
+        self.times.extend(at.map(|at| (self.steps.len(), at)));
+        self.of_restore().copy(from, to)
     }
 
     /// Marks the batch as a compaction. While the compactor lease is on, the batch needs that lease and no other.
