@@ -34,6 +34,16 @@ pub enum Broken {
     LaterAttemptIgnored,
     /// A manifest performs a batch whose drafts were confirmed below its floor.
     FloorIgnored,
+    /// The horizon of a bucket stays when a version is forgotten, or is not kept.
+    HorizonStays,
+    /// A tick forgets versions within the time that their bucket is promised.
+    PromiseIgnored,
+    /// A tick forgets versions that a restore holds.
+    HoldIgnored,
+    /// A hold is granted although the horizon has passed its index.
+    HoldBeyondHorizon,
+    /// A version ages by its date alone, and not by the running time too.
+    VersionsAgeByDate,
     /// A snapshot is stored before the notes of the trash that no start makes again.
     NotesOutrun,
     /// A node notes the removal of a bucket's version only if it has the file.

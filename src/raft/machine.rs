@@ -118,7 +118,7 @@ impl Machine for State {
     }
 
     fn apply(&mut self, index: LogIndex, command: &CommandBytes) -> manifest::Effect {
-        self.dated(index, command.time(), |state| match command.format() {
+        self.dated(index, command.time(), command.switches(), |state| match command.format() {
             CommandFormat::V1 => Self::apply(state, index, command),
             // Levels 2, 6 and 11 have no command for a shard. No bytes are no command, which is refused.
             CommandFormat::V2 | CommandFormat::V6 | CommandFormat::V11 => Self::apply(state, index, &[]),
@@ -129,6 +129,7 @@ impl Machine for State {
             CommandFormat::V10 => state.apply_v10(index, command),
             CommandFormat::V13 | CommandFormat::V13Inline => state.apply_v13(index, command),
             CommandFormat::V16 | CommandFormat::V16Inline => state.apply_v16(index, command),
+            CommandFormat::V20 => state.apply_v20(index, command),
         })
     }
 
@@ -210,7 +211,7 @@ impl Machine for ClusterState {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
             CommandFormat::V2 => self.apply_v2(index, command),
-            // Levels 3, 7, 10, 13 and 16 have no command for the cluster. No bytes are no command, which is refused.
+            // These formats have no command for the cluster. No bytes are no command, which is refused.
             CommandFormat::V3
             | CommandFormat::V7
             | CommandFormat::V9Inline
@@ -218,7 +219,8 @@ impl Machine for ClusterState {
             | CommandFormat::V13
             | CommandFormat::V13Inline
             | CommandFormat::V16
-            | CommandFormat::V16Inline => self.apply_v2(index, &[]),
+            | CommandFormat::V16Inline
+            | CommandFormat::V20 => self.apply_v2(index, &[]),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
             CommandFormat::V9 => self.apply_v9(index, command),

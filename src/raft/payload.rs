@@ -12,6 +12,8 @@ use crate::uring::Mapping;
 
 /// Size of the end of a dated command: the leader's time, and the number of the command's format.
 pub(super) const DATE_BYTES: usize = 9;
+/// Bit of that number which says that the cluster is at level 20. An earlier build knows no such number.
+const SWITCHES: u8 = 0x80;
 
 /// Bytes of a command as they were proposed. Clones share the memory.
 #[derive(Clone)]
@@ -55,11 +57,13 @@ pub enum CommandFormat {
     V16,
     /// Command of level 16 with the content of small files.
     V16Inline,
+    /// Command that exists from level 20 of the cluster on. Its entry is always dated.
+    V20,
 }
 
 impl CommandFormat {
     /// Formats by their numbers in a date.
-    const NUMBERED: [Self; 14] = [
+    const NUMBERED: [Self; 15] = [
         Self::V1,
         Self::V2,
         Self::V3,
@@ -74,6 +78,7 @@ impl CommandFormat {
         Self::V13Inline,
         Self::V16,
         Self::V16Inline,
+        Self::V20,
     ];
 
     /// Returns whether a command of this format has the content of small files.
@@ -104,14 +109,15 @@ impl CommandBytes {
         Self::from(memory)
     }
 
-    /// Returns a copy of a command with the time of the leader. Such an entry exists from level 17 on.
+    /// Returns a copy of a command with the time of the leader. Such an entry exists from level 17 on. With
+    /// `switches`, the rules of level 20 hold from this entry on.
     #[must_use]
-    pub fn dated(bytes: &[u8], format: CommandFormat, time: UnixNanos) -> Self {
+    pub fn dated(bytes: &[u8], format: CommandFormat, time: UnixNanos, switches: bool) -> Self {
         let number = (0_u8..).zip(CommandFormat::NUMBERED).find(|(_, known)| *known == format);
         let mut memory = AlignedVec::with_capacity(bytes.len() + DATE_BYTES);
         memory.extend_from_slice(bytes);
         memory.extend_from_slice(&time.0.to_le_bytes());
-        memory.push(number.expect("every format has a number").0);
+        memory.push(number.expect("every format has a number").0 | if switches { SWITCHES } else { 0 });
         Self { format, is_dated: true, ..Self::from(memory) }
     }
 
@@ -134,7 +140,7 @@ impl CommandBytes {
     /// Takes the end of the bytes for a date. Returns `None` if it is none.
     pub(super) fn with_own_date(self) -> Option<Self> {
         let date = self.stored().last_chunk::<DATE_BYTES>()?;
-        let format = *CommandFormat::NUMBERED.get(usize::from(date[DATE_BYTES - 1]))?;
+        let format = *CommandFormat::NUMBERED.get(usize::from(date[DATE_BYTES - 1] & !SWITCHES))?;
         Some(Self { format, is_dated: true, ..self })
     }
 
@@ -143,6 +149,12 @@ impl CommandBytes {
     pub fn time(&self) -> Option<UnixNanos> {
         let date = self.stored().last_chunk::<DATE_BYTES>().filter(|_| self.is_dated)?;
         Some(UnixNanos(u64::from_le_bytes(*date.first_chunk()?)))
+    }
+
+    /// Returns whether the leader has known that the cluster is at level 20.
+    #[must_use]
+    pub fn switches(&self) -> bool {
+        self.is_dated && self.stored().last().is_some_and(|number| number & SWITCHES != 0)
     }
 
     /// Returns the bytes of the command and of its date.
@@ -178,7 +190,7 @@ impl Deref for CommandBytes {
 
 impl PartialEq for CommandBytes {
     fn eq(&self, other: &Self) -> bool {
-        self.format == other.format && self.time() == other.time() && **self == **other
+        self.format == other.format && self.is_dated == other.is_dated && self.stored() == other.stored()
     }
 }
 

@@ -175,6 +175,11 @@ impl Shard {
         }
     }
 
+    /// Lets the shard use the formats of level 20 too. Its next entry switches the manifest to their rules.
+    pub fn use_new_formats(&self) {
+        self.replica.gate.raise();
+    }
+
     /// Tells other nodes from now on which files this one has. `refuses_changes` returns whether this node refuses new
     /// changes of the shard.
     pub(crate) fn serve_holdings(&self, refuses_changes: Box<dyn Fn() -> bool>) {

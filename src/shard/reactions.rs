@@ -101,7 +101,7 @@ impl Shard {
         let own = effect.changes.went().map(|entry| entry.id).filter(|id| id.index == index);
         let gone: BTreeSet<SegmentId> = own.collect();
         self.replication.await_changed(&effect.changes);
-        for change in &effect.changes.0 {
+        for change in &effect.changes.of_operations {
             self.replication
                 .note_change_for_trash(change, index, &|entry| self.buckets.past_of(entry, index));
             match change {
@@ -119,6 +119,12 @@ impl Shard {
                     self.replication.remove(entry.id);
                 }
                 Change::Unchanged { .. } => {}
+            }
+        }
+        for version in &effect.changes.kept {
+            if !self.replica.store.is_held(version.id, version.root) {
+                self.replication.note_missing(version);
+                self.readers.obtain_added(version, self.replication.work_of_applied());
             }
         }
         self.replication.note_applied(index);

@@ -54,7 +54,7 @@ fn apply() {
         let proposed_at = UnixNanos(number);
         let batch = Batch { session, number, low_water: number, proposed_at, operations };
         let effect = state.apply(LogIndex(2 + number), &ManifestCommand::Batch(batch).encode());
-        assert_eq!(effect.changes.0.len(), 200, "{:?}", effect.outcome);
+        assert_eq!(effect.changes.of_operations.len(), 200, "{:?}", effect.outcome);
     }
     assert_eq!(state.len(), 4000);
 }

@@ -58,6 +58,8 @@ pub const SESSIONS_RETIRED_MAX: usize = 4096;
 pub const RECEIPTS_MAX: usize = 16_384;
 /// Repeated calls whose highest attempt a manifest keeps. Each has 32 bytes in a snapshot.
 pub const REPEATED_CALLS_MAX: usize = 16_384;
+/// Restores that may hold the past of a shard's buckets at the same time.
+pub const HOLDS_MAX: usize = 1024;
 /// Target size of one slice of a snapshot, in bytes. Writing a slice takes under a millisecond, after which other tasks
 /// run. A single entry may be larger.
 pub const SNAPSHOT_SLICE_BYTES: usize = 128 * 1024;
@@ -68,7 +70,7 @@ pub const SNAPSHOT_ARCHIVE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of one piece of a snapshot file that is sent to a follower.
 pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes that one segment of a manifest takes in a snapshot: the longest path and labels, and 1 KiB for the fields of
-/// fixed size.
+/// fixed size and for the path of a version.
 pub const SNAPSHOT_ENTRY_BYTES_MAX: usize = PATH_BYTES_MAX + LABELS_MAX * (2 * LABEL_BYTES_MAX + 32) + 1024;
 /// Bytes that one session takes in a snapshot, with a full window of outcomes.
 pub const SNAPSHOT_SESSION_BYTES_MAX: usize = SESSION_OUTCOMES_MAX * 64 + 1024;

@@ -253,6 +253,14 @@ bodies! {
         bytes: &'a [u8],
     }
 
+    /// Proposal of a command that exists from level 20 on. The answer is a `ProposeReply`.
+    ProposeV20<'a> {
+        /// Number that the reply repeats.
+        id: u64; pad 4,
+        /// Encoded proposal.
+        bytes: &'a [u8],
+    }
+
     /// Outcome of a forwarded proposal.
     ProposeReply<'a> {
         /// Number of the proposal.
@@ -445,6 +453,7 @@ mod tests {
             Body::ProposeV10(ProposeV10 { id: 1, bytes }),
             Body::ProposeV13(ProposeV13 { id: 1, bytes }),
             Body::ProposeV16(ProposeV16 { id: 1, bytes }),
+            Body::ProposeV20(ProposeV20 { id: 1, bytes }),
             Body::ProposeReply(ProposeReply { id: 1, status: 2, bytes }),
             Body::ListReply(ListReply { request: 1, end: true, entries: bytes, next: Cursor(b"") }),
         ];

@@ -6,8 +6,8 @@ use crate::base::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::base::wire::body::{
     Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
     ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, ProposeV16, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused, Reset,
-    Suspect, Tail, TailReply, Welcome,
+    ProposeV10, ProposeV13, ProposeV16, ProposeV20, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused,
+    Reset, Suspect, Tail, TailReply, Welcome,
 };
 use crate::base::wire::codec::{CodecError, Reader, Writer};
 
@@ -215,6 +215,8 @@ kinds! {
     ProposeV13(ProposeV13<'a>) = 54, "propose_v13", 0;
     /// Proposal of a command that exists from level 16 on.
     ProposeV16(ProposeV16<'a>) = 55, "propose_v16", 0;
+    /// Proposal of a command that exists from level 20 on.
+    ProposeV20(ProposeV20<'a>) = 56, "propose_v20", 0;
 
     /// Requests one page of the list of a source's files.
     ListPage(ListPage<'a>) = 64, "list_page", 0;

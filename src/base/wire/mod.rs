@@ -34,8 +34,8 @@ mod word;
 pub use body::{
     Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
     ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, ProposeV16, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused, Reset,
-    Suspect, Tail, TailReply, Welcome,
+    ProposeV10, ProposeV13, ProposeV16, ProposeV20, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused,
+    Reset, Suspect, Tail, TailReply, Welcome,
 };
 pub use codec::{CodecError, Reader, Writer, field_at};
 pub use content::AsContent;

@@ -534,6 +534,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::ProposeV10
         | Kind::ProposeV13
         | Kind::ProposeV16
+        | Kind::ProposeV20
         | Kind::ListPage
         | Kind::ListReply
         | Kind::Fetch

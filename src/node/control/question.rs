@@ -261,6 +261,7 @@ async fn ask_leader(
         | CommandFormat::V10
         | CommandFormat::V13
         | CommandFormat::V13Inline
+        | CommandFormat::V20
         | CommandFormat::V16
         | CommandFormat::V16Inline => Question::Propose(command.to_vec()),
     };

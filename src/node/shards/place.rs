@@ -73,6 +73,9 @@ pub(crate) fn found_group(node: &CoreNode, placement: &Placement, shard: Shard) 
 pub(crate) fn obey(shard: &Shard, placement: &Placement) {
     shard.proposals.demand_fence(placement.fence_of(shard.id()));
     shard.proposals.takes_members_only(!placement.replicas.is_empty());
+    if placement.has_new_formats {
+        shard.use_new_formats();
+    }
     if placement.is_lifted {
         shard.open_gate();
     }

@@ -271,6 +271,7 @@ mod tests {
             shards: 1,
             founder: None,
             is_lifted: true,
+            has_new_formats: true,
             protocol_min: 2,
             fences: Default::default(),
             replicas: Arc::default(),

@@ -60,6 +60,8 @@ pub(crate) struct Placement {
     pub(crate) founder: Option<(NodeId, Incarnation)>,
     /// Whether the cluster has a level at which it runs.
     pub(crate) is_lifted: bool,
+    /// Whether the cluster is at the level of this build.
+    pub(crate) has_new_formats: bool,
     /// Oldest protocol version of a member.
     pub(crate) protocol_min: u8,
     /// Fence that the leases demand of each shard.
@@ -106,6 +108,7 @@ impl Placement {
             shards,
             founder,
             is_lifted: state.is_lifted(),
+            has_new_formats: state.has_new_formats(),
             protocol_min: state.level().protocol(),
             fences,
             replicas,

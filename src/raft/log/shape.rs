@@ -45,6 +45,7 @@ impl Shape {
                     CommandFormat::V13Inline => Kind::CommandV13Inline,
                     CommandFormat::V16 => Kind::CommandV16,
                     CommandFormat::V16Inline => Kind::CommandV16Inline,
+                    CommandFormat::V20 => unreachable!("a leader dates every command of level 20"),
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -129,8 +130,15 @@ mod tests {
         let read = |record: &Record<'_>| {
             entry_of(record, &OwnLog::NOBODY, |_| CommandBytes::copy_of(record.payload))
         };
-        for format in [CommandFormat::V1, CommandFormat::V7, CommandFormat::V16, CommandFormat::V16Inline] {
-            let command = CommandBytes::dated(b"command", format, UnixNanos(77));
+        for format in [
+            CommandFormat::V1,
+            CommandFormat::V7,
+            CommandFormat::V16,
+            CommandFormat::V16Inline,
+            CommandFormat::V20,
+        ] {
+            let command =
+                CommandBytes::dated(b"command", format, UnixNanos(77), format == CommandFormat::V20);
             assert_eq!((&*command, command.time()), (&b"command"[..], Some(UnixNanos(77))));
             let id = point.log_id().expect("an entry");
             let shape = Shape::of(&Entry::new(id, EntryPayload::Normal(command.clone())));

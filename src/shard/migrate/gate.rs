@@ -12,6 +12,7 @@ use crate::uring::{Notify, deadline};
 #[derive(Default)]
 pub(crate) struct Gate {
     is_open: Cell<bool>,
+    is_raised: Cell<bool>,
     is_given_up: Cell<bool>,
     changed: Notify,
 }
@@ -22,6 +23,15 @@ impl Gate {
         let was_open = self.is_open.replace(true);
         self.changed.notify();
         !was_open
+    }
+
+    /// Notes that every peer reads the formats of this build too.
+    pub(crate) fn raise(&self) {
+        self.is_raised.set(true);
+    }
+
+    pub(crate) fn is_raised(&self) -> bool {
+        self.is_raised.get()
     }
 
     /// Ends all waits, because the replica stops.

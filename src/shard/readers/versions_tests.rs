@@ -66,7 +66,7 @@ impl Replica {
         let proposed_at = UnixNanos(1);
         let batch = Batch { session, number, low_water: number, proposed_at, operations };
         let effect = self.state.apply(index, &Command::Batch(batch).encode());
-        for change in &effect.changes.0 {
+        for change in &effect.changes.of_operations {
             match change {
                 Change::Registered(entry) => drop(self.missing.insert(entry.id)),
                 Change::Deleted { entry, .. } => {

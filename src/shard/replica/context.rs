@@ -88,6 +88,11 @@ impl Replica {
         timeout(time, self.changed.until(|| self.is_stopped().then_some(()))).await.is_ok()
     }
 
+    /// Returns whether the cluster is known to be at level 20, so that every peer reads the formats of this build.
+    pub(crate) fn has_new_formats(&self) -> bool {
+        self.gate.is_raised() || self.manifest().switched().is_some()
+    }
+
     /// Waits until the gate is open. A caller that gets an error has changed nothing.
     pub(crate) async fn pass_gate(&self, until: Nanos) -> Result<(), ChangeError> {
         // The wait is boxed, to keep the future of a proposal small.

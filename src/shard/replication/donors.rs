@@ -46,7 +46,7 @@ impl Replication {
         changes.came().for_each(|entry| self.await_object(entry));
         // An engine may give any reason for a plain deletion.
         let has_objects = changes.came().any(|entry| entry.is_object());
-        for change in &changes.0 {
+        for change in &changes.of_operations {
             match change {
                 Change::Updated { entry, previous } => self.note_gone(previous, entry.is_object(), false),
                 Change::Deleted { entry, reason } => {

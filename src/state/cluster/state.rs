@@ -98,6 +98,12 @@ impl ClusterState {
         self.level >= Level::PREVIOUS
     }
 
+    /// Returns whether the cluster is at the level of this build, so that no member runs the last release.
+    #[must_use]
+    pub fn has_new_formats(&self) -> bool {
+        self.level >= Level::BUILD
+    }
+
     /// Returns whether a single shard can be recovered. That is false only in a root that was never lifted.
     #[must_use]
     pub fn has_shard_generations(&self) -> bool {

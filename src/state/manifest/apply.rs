@@ -132,19 +132,20 @@ impl State {
     fn perform(&mut self, index: LogIndex, batch: &ArchivedBatch, rules: Rules) -> Result<Changes, Refusal> {
         let proposed_at = batch.proposed_at.native();
         let before = (self.len(), self.bytes_total);
-        let mut changes = Changes(Vec::with_capacity(batch.operations.len()));
-        for (ordinal, operation) in (0..).zip(batch.operations.iter()) {
-            match self.operate(SegmentId { index, ordinal }, proposed_at, operation, rules) {
-                Ok(change) => changes.0.push(change),
-                Err(reason) => {
-                    self.take_back(changes);
-                    debug_assert_eq!(
-                        (self.len(), self.bytes_total),
-                        before,
-                        "a refused batch changes nothing"
-                    );
-                    return Err(Refusal::Operation { ordinal, reason });
-                }
+        let live_before = self.live_len();
+        let mut changes =
+            Changes { of_operations: Vec::with_capacity(batch.operations.len()), kept: Vec::new() };
+        let operated = (0..).zip(batch.operations.iter()).try_for_each(|(ordinal, operation)| {
+            let change = self.operate(SegmentId { index, ordinal }, proposed_at, operation, rules);
+            changes.of_operations.push(change.map_err(|reason| Refusal::Operation { ordinal, reason })?);
+            Ok(())
+        });
+        match operated.and_then(|()| self.keep_removed(index, &changes, live_before)) {
+            Ok(kept) => changes.kept = kept,
+            Err(refusal) => {
+                self.take_back(changes);
+                debug_assert_eq!((self.len(), self.bytes_total), before, "a refused batch changes nothing");
+                return Err(refusal);
             }
         }
         for entry in changes.went() {
@@ -162,6 +163,7 @@ impl State {
     ) -> Result<Change, Reason> {
         match operation {
             _ if self.growing.has(operation.path()) => Err(Reason::Growing),
+            _ if self.is_path_of_past(operation.path()) => Err(Reason::Obstructed { by: id }),
             ArchivedOperation::Register(registration) => self.register(id, proposed_at, registration),
             ArchivedOperation::Update(registration) => self.update(id, proposed_at, registration, rules),
             ArchivedOperation::Delete { path, reason } => {
@@ -262,7 +264,7 @@ impl State {
     }
 
     fn take_back(&mut self, changes: Changes) {
-        for change in changes.0.into_iter().rev() {
+        for change in changes.of_operations.into_iter().rev() {
             match change {
                 Change::Registered(entry) => self.remove(&entry),
                 Change::Updated { entry, previous } => {
@@ -290,7 +292,7 @@ impl Effect {
     pub(super) fn applied(index: LogIndex, changes: Changes) -> Self {
         let count = |count| u32::try_from(count).expect("BATCH_OPERATIONS_MAX fits");
         let changed = changes.changed();
-        let unchanged = count(changes.0.len() - changed);
+        let unchanged = count(changes.of_operations.len() - changed);
         Self { changes, ..Self::new(Outcome::Applied { index, changed: count(changed), unchanged }) }
     }
 }

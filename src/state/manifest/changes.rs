@@ -20,9 +20,14 @@ pub struct Effect {
     pub changes: Changes,
 }
 
-/// Changes of one command, in the order of its operations.
+/// Changes of one command.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Changes(pub Vec<Change>);
+pub struct Changes {
+    /// One change for each operation, in their order.
+    pub of_operations: Vec<Change>,
+    /// Versions that keep the removed keys of buckets, in the same order.
+    pub kept: Vec<Rc<Entry>>,
+}
 
 /// Change that one operation made.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,26 +57,35 @@ pub enum Change {
     },
 }
 
+impl Change {
+    /// Returns the entry that the operation has removed.
+    #[must_use]
+    pub fn removed(&self) -> Option<&Rc<Entry>> {
+        match self {
+            Self::Updated { previous: entry, .. } | Self::Deleted { entry, .. } => Some(entry),
+            Self::Registered(_) | Self::Unchanged { .. } => None,
+        }
+    }
+}
+
 impl Changes {
     /// Returns the entries that were added, in order. An entry that one batch adds and removes is also in `went`.
     pub fn came(&self) -> impl Iterator<Item = &Rc<Entry>> {
-        self.0.iter().filter_map(|change| match change {
+        let live = self.of_operations.iter().filter_map(|change| match change {
             Change::Registered(entry) | Change::Updated { entry, .. } => Some(entry),
             Change::Deleted { .. } | Change::Unchanged { .. } => None,
-        })
+        });
+        live.chain(&self.kept)
     }
 
     /// Returns the entries that were removed, in order.
     pub fn went(&self) -> impl Iterator<Item = &Rc<Entry>> {
-        self.0.iter().filter_map(|change| match change {
-            Change::Updated { previous: entry, .. } | Change::Deleted { entry, .. } => Some(entry),
-            Change::Registered(_) | Change::Unchanged { .. } => None,
-        })
+        self.of_operations.iter().filter_map(Change::removed)
     }
 
     /// Returns for each operation the id of the segment that it left at its path, in order. `None` after a delete.
     pub fn ids(&self) -> impl Iterator<Item = Option<SegmentId>> {
-        self.0.iter().map(|change| match change {
+        self.of_operations.iter().map(|change| match change {
             Change::Registered(entry) | Change::Updated { entry, .. } => Some(entry.id),
             Change::Deleted { .. } => None,
             Change::Unchanged { id, .. } => *id,
@@ -80,6 +94,6 @@ impl Changes {
 
     /// Number of operations that changed something.
     pub(super) fn changed(&self) -> usize {
-        self.0.iter().filter(|change| !matches!(change, Change::Unchanged { .. })).count()
+        self.of_operations.iter().filter(|change| !matches!(change, Change::Unchanged { .. })).count()
     }
 }

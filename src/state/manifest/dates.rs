@@ -21,16 +21,21 @@ pub(super) struct ClockRecord {
 }
 
 impl State {
-    /// Applies the command of an entry by a function. `reading` is the leader's time in the entry.
+    /// Applies the command of an entry by a function. `reading` is the leader's time in the entry. With
+    /// `switches`, the leader has known that the cluster is at level 20.
     pub fn dated(
         &mut self,
         index: LogIndex,
         reading: Option<UnixNanos>,
+        switches: bool,
         apply: impl FnOnce(&mut Self) -> Effect,
     ) -> Effect {
         if let Some(UnixNanos(time)) = reading {
             let reading = Stamp { index: index.0, time };
             self.clock.get_or_insert_with(|| LogClock::new(reading)).advance(reading);
+            if switches {
+                self.switch(index);
+            }
         }
         let effect = apply(self);
         // A leader that has just started may not date its entries yet. Its change would count as older than it is.
@@ -40,9 +45,11 @@ impl State {
         effect
     }
 
-    /// Forgets the time of the log. The next dated entry begins another era.
+    /// Forgets the time of the log. The next dated entry begins another era. After the switch, no era ends.
     pub fn end_era(&mut self) {
-        self.clock = None;
+        if self.switched().is_none() {
+            self.clock = None;
+        }
     }
 
     /// Returns the time of the log. `None` before the first dated entry of an era.

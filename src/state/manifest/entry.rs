@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::command::{ArchivedRegistration, Tier};
 use super::labels::LabelRef;
 use super::own_labels::{OWN_PREFIX, OwnLabels};
+use super::past::Kept;
 use super::path::{SafePath, is_hidden};
 use super::upload_path::UploadPath;
 use super::validate::sorted;
@@ -47,12 +48,19 @@ const _: () =
 pub(super) struct Extras {
     flat: Option<Box<Digest>>,
     labels: Box<[LabelRef]>,
+    kept: Option<Box<Kept>>,
 }
 
 impl Extras {
     /// Returns `None` if there is neither a digest nor a label.
     pub(super) fn new(flat: Option<Digest>, labels: Box<[LabelRef]>) -> Option<Box<Self>> {
-        (flat.is_some() || !labels.is_empty()).then(|| Box::new(Self { flat: flat.map(Box::new), labels }))
+        (flat.is_some() || !labels.is_empty())
+            .then(|| Box::new(Self { flat: flat.map(Box::new), labels, kept: None }))
+    }
+
+    /// Returns the parts of a version. The index of labels does not know these labels.
+    pub(super) fn of_version(flat: Option<Digest>, labels: Box<[LabelRef]>, kept: Kept) -> Option<Box<Self>> {
+        Some(Box::new(Self { flat: flat.map(Box::new), labels, kept: Some(Box::new(kept)) }))
     }
 }
 
@@ -79,6 +87,12 @@ impl Entry {
     #[must_use]
     pub fn is_interim(&self) -> bool {
         self.is_hidden() || self.of_upload().is_some()
+    }
+
+    /// Returns the key that the segment keeps, if it is a version in the past of a bucket.
+    #[must_use]
+    pub fn kept(&self) -> Option<&Kept> {
+        self.extras.as_ref()?.kept.as_deref()
     }
 
     /// Returns the SHA-256 of the whole file, if it is known.

@@ -18,6 +18,7 @@ use super::entry::Entry;
 use super::fence::FenceRecord;
 use super::growing::GrowingRecord;
 use super::outcome::Outcome;
+use super::past::{KeptRecord, PastRecord};
 use super::receipt::Receipt;
 use super::session::Session;
 use crate::base::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
@@ -47,6 +48,12 @@ pub const HEAD_VERSION_WITH_CLOCK: u16 = 7;
 
 /// Version of a part of which some entry has a time of the log.
 pub const DATED_ENTRIES_VERSION: u16 = 8;
+
+/// Version of the head of a snapshot whose state has switched to the rules of level 20.
+pub const HEAD_VERSION_WITH_PAST: u16 = 9;
+
+/// Version of a part with horizons or versions of buckets.
+pub const PAST_VERSION: u16 = 10;
 
 /// Payload of one archive. A snapshot has a head, then sessions, then entries; the last archive's header is marked.
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -116,6 +123,13 @@ pub(super) struct HeadWithClock {
     pub(super) floor: Option<LogIndex>,
     pub(super) attempts: Vec<AttemptRecord>,
     pub(super) clock: ClockRecord,
+}
+
+/// Payload of a head of version `HEAD_VERSION_WITH_PAST`.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct HeadWithPast {
+    pub(super) rest: HeadWithClock,
+    pub(super) past: PastRecord,
 }
 
 /// Payload of a part of version `DATED_ENTRIES_VERSION`.
@@ -243,6 +257,7 @@ impl EntryRecord {
         let time_bytes = if entry.dated_at.0 > 0 { size_of::<u64>() } else { 0 };
         size_of::<ArchivedEntryRecord>()
             + time_bytes
+            + entry.kept().map_or(0, KeptRecord::bytes)
             + entry.path.len()
             + entry.labels().map(label_bytes).sum::<usize>()
     }

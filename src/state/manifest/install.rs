@@ -18,9 +18,10 @@ use super::entry::{Entry, Extras};
 use super::fence::Fence;
 use super::format::{
     ArchivedDatedEntries, ArchivedHeadWithChange, ArchivedHeadWithClock, ArchivedHeadWithFence,
-    ArchivedHeadWithFloor, ArchivedHeadWithGrowing, ArchivedHeadWithReceipts, DATED_ENTRIES_VERSION,
-    HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_CLOCK, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR,
-    HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS, SNAPSHOT_VERSION, SessionRecord,
+    ArchivedHeadWithFloor, ArchivedHeadWithGrowing, ArchivedHeadWithPast, ArchivedHeadWithReceipts,
+    DATED_ENTRIES_VERSION, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_CLOCK, HEAD_VERSION_WITH_FENCE,
+    HEAD_VERSION_WITH_FLOOR, HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_PAST, HEAD_VERSION_WITH_RECEIPTS,
+    PAST_VERSION, SNAPSHOT_VERSION, SessionRecord,
 };
 use super::format::{
     ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
@@ -29,6 +30,7 @@ use super::growing::{ArchivedGrowingRecord, Growing};
 use super::keys::{ById, ByPath};
 use super::labels::{Carriers, LabelIndex, LabelRef};
 use super::own_labels::{OwnLabels, is_own};
+use super::past::{ArchivedKeptRecord, ArchivedPastPart, Past};
 use super::path::{PathError, SafePath};
 use super::receipt::Receipts;
 use super::session::{Session, Sessions};
@@ -127,7 +129,10 @@ pub struct Installer {
     carriers: Carriers,
     /// Entries in order of their paths.
     entries: Vec<Rc<Entry>>,
-    /// Ids of the same entries, in the same order.
+    /// Versions in order of their paths, and the rest of the past.
+    versions: Vec<Rc<Entry>>,
+    past: Past,
+    /// Ids of the entries and of the versions.
     of_ids: Vec<(SegmentId, Rc<Entry>)>,
     scratch: AlignedVec<16>,
 }
@@ -137,6 +142,7 @@ enum Phase {
     Head,
     Sessions,
     Entries,
+    Past,
     Done,
 }
 
@@ -145,6 +151,7 @@ enum PartKind {
     Head,
     Sessions,
     Entries,
+    Past,
 }
 
 /// Label in the table of a part. It has a shared form unless its carriers store it themselves.
@@ -207,6 +214,8 @@ impl Installer {
             labels: LabelIndex::default(),
             carriers: Carriers::default(),
             entries: Vec::new(),
+            versions: Vec::new(),
+            past: Past::default(),
             of_ids: Vec::new(),
             scratch: AlignedVec::new(),
         }
@@ -220,10 +229,9 @@ impl Installer {
         let open = |version| open_archive(part, ArchiveKind::Manifest, version, SNAPSHOT_ARCHIVE_BYTES_MAX);
         let mut scratch = std::mem::take(&mut self.scratch);
         let (header, payload) = match open(SNAPSHOT_VERSION) {
-            Err(ArchiveError::Version {
-                found: found @ HEAD_VERSION_WITH_CHANGE..=DATED_ENTRIES_VERSION,
-                ..
-            }) => open(found),
+            Err(ArchiveError::Version { found: found @ HEAD_VERSION_WITH_CHANGE..=PAST_VERSION, .. }) => {
+                open(found)
+            }
             opened => opened,
         }
         .map_err(SnapshotError::Archive)?;
@@ -231,6 +239,7 @@ impl Installer {
         match header.version {
             SNAPSHOT_VERSION => self.take_part(&header, access(&header, payload)?)?,
             DATED_ENTRIES_VERSION => self.take_dated_entries(&header, access(&header, payload)?)?,
+            PAST_VERSION => self.take_past(&header, access(&header, payload)?)?,
             _ => self.take_later_head(&header, payload)?,
         }
         self.parts += 1;
@@ -260,6 +269,8 @@ impl Installer {
         let by_id: BTreeSet<_> = of_ids.into_iter().map(|(_, entry)| ById(entry)).collect();
         check("distinct segment ids", self.found.entries, by_id.len() as u64)?;
         let by_path = self.entries.into_iter().map(ByPath).collect();
+        let mut past = self.past;
+        past.versions = self.versions.into_iter().map(ByPath).collect();
         let mut state = State {
             applied: self.index,
             last_change: self.last_change,
@@ -273,6 +284,7 @@ impl Installer {
             receipts: self.receipts,
             attempts: self.attempts,
             clock: self.clock,
+            past,
             growing: self.growing,
             sum: ManifestSum::without_entries_to(self.index),
             ..State::default()
@@ -288,6 +300,7 @@ impl Installer {
             PartKind::Head => self.phase == Phase::Head && !header.last,
             PartKind::Sessions => self.phase == Phase::Sessions && !header.last,
             PartKind::Entries => matches!(self.phase, Phase::Sessions | Phase::Entries),
+            PartKind::Past => matches!(self.phase, Phase::Entries | Phase::Past),
         };
         let same = self.phase == Phase::Head || header.index == self.index.0;
         if fits && same && header.ordinal == self.parts {
@@ -317,6 +330,53 @@ impl Installer {
         self.take_entries(&part.labels, &part.entries, &part.times)
     }
 
+    fn take_past(&mut self, header: &ArchiveHeader, part: &ArchivedPastPart) -> Result<(), SnapshotError> {
+        self.check_sequence(header, PartKind::Past)?;
+        self.phase = Phase::Past;
+        match part {
+            ArchivedPastPart::Horizons(horizons) => {
+                let is_valid =
+                    horizons.iter().all(|one| self.past.restore_horizon(&one.0, &one.1, self.index));
+                let why = "its horizons break a rule".to_owned();
+                is_valid.then_some(()).ok_or(SnapshotError::Payload { part: header.ordinal, why })
+            }
+            ArchivedPastPart::Versions(part, kept) => self.take_versions(part, kept),
+        }
+    }
+
+    fn take_versions(
+        &mut self,
+        part: &ArchivedDatedEntries,
+        kept: &[ArchivedKeptRecord],
+    ) -> Result<(), SnapshotError> {
+        let ArchivedDatedEntries { labels, entries, times } = part;
+        if times.len() != entries.len() || kept.len() != entries.len() {
+            let rule = "each version has one time and one key";
+            return Err(SnapshotError::Entry { entry: self.found.entries, rule });
+        }
+        let table =
+            self.read_labels(labels, entries.len(), |_, name, value| LabelRef::unindexed(name, value))?;
+        let mut carried = vec![false; table.len()];
+        for ((record, time), kept) in entries.iter().zip(times.iter()).zip(kept) {
+            let entry = self.read_entry(record, &table, &mut carried)?;
+            let kept = kept.native();
+            let is_valid = entry.is_object()
+                && self.past.may_have(entry.id)
+                && SafePath::parse(&kept.key).is_ok()
+                && kept.fits(entry.id, &entry.path)
+                && self.versions.last().is_none_or(|last| last.path < entry.path);
+            if !is_valid {
+                let rule = "versions ascend, and each has the path of its bucket and its id";
+                return Err(SnapshotError::Entry { entry: self.found.entries, rule });
+            }
+            let extras = Extras::of_version(entry.flat(), entry.label_refs().into(), kept);
+            let version = self.count(Entry { dated_at: time.native(), extras, ..entry });
+            self.past.version_bytes += version.bytes;
+            self.versions.push(version);
+        }
+        Ok(())
+    }
+
     /// Takes a head of one of the versions after the first.
     fn take_later_head(&mut self, header: &ArchiveHeader, payload: &[u8]) -> Result<(), SnapshotError> {
         let (head, last_change, fence, receipts) = match header.version {
@@ -343,9 +403,17 @@ impl Installer {
                 (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }
             version => {
-                debug_assert_eq!(version, HEAD_VERSION_WITH_CLOCK);
                 let ArchivedHeadWithClock { rest, growing, floor, attempts, clock } =
-                    access(header, payload)?;
+                    if version == HEAD_VERSION_WITH_CLOCK {
+                        access(header, payload)?
+                    } else {
+                        debug_assert_eq!(version, HEAD_VERSION_WITH_PAST);
+                        let ArchivedHeadWithPast { rest, past } = access(header, payload)?;
+                        let why = "the past of its buckets breaks a rule".to_owned();
+                        let past = past.restore(LogIndex(header.index));
+                        self.past = past.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
+                        rest
+                    };
                 self.take_streams(header, growing.as_ref(), floor.as_ref().map(|at| at.native()), attempts)?;
                 let why = "the time of its log breaks a rule".to_owned();
                 let clock = clock.restore(LogIndex(header.index));
@@ -445,34 +513,54 @@ impl Installer {
     ) -> Result<(), SnapshotError> {
         self.phase = Phase::Entries;
         let place = self.found.entries;
-        let broken = |rule| SnapshotError::Entry { entry: place, rule };
-        if labels.iter().any(|label| !label_is_valid(&label.name, &label.value)) {
-            return Err(broken("labels are short and free of control characters"));
-        }
-        if labels.len() > records.len() * LABELS_MAX {
-            return Err(broken("a part has no more labels than its entries carry"));
-        }
-        let table = labels.iter().map(|label| {
-            let shared = (!is_own(&label.name)).then(|| self.labels.share(&label.name, &label.value));
-            PartLabel { pair: (&label.name, &label.value), shared }
-        });
-        let table = Vec::from_iter(table);
+        let table = self.read_labels(labels, records.len(), LabelIndex::share)?;
         let mut carried = vec![false; table.len()];
         for (at, record) in records.iter().enumerate() {
             let mut entry = self.read_entry(record, &table, &mut carried)?;
+            if !self.follows(entry.path()) {
+                let rule = "paths ascend, and no file is a directory";
+                return Err(SnapshotError::Entry { entry: self.found.entries, rule });
+            }
             entry.dated_at = times.get(at).map_or(entry.dated_at, |time| time.native());
-            self.found.bytes += entry.bytes; // ENTRIES_MAX * SEGMENT_BYTES_MAX fits
-            self.found.entries += 1;
             self.carriers.note(entry.id, entry.label_refs(), &entry.own_labels);
-            let entry = Rc::new(entry);
-            self.of_ids.push((entry.id, Rc::clone(&entry)));
+            let entry = self.count(entry);
             self.entries.push(entry);
-            grow_ahead(self.entries.len());
         }
         if carried.contains(&false) {
-            return Err(broken("every label of a part is carried"));
+            return Err(SnapshotError::Entry { entry: place, rule: "every label of a part is carried" });
         }
         Ok(())
+    }
+
+    /// Adds an entry to the totals and to the ids.
+    fn count(&mut self, entry: Entry) -> Rc<Entry> {
+        self.found.bytes += entry.bytes; // ENTRIES_MAX * SEGMENT_BYTES_MAX fits
+        self.found.entries += 1;
+        let entry = Rc::new(entry);
+        self.of_ids.push((entry.id, Rc::clone(&entry)));
+        grow_ahead(self.of_ids.len());
+        entry
+    }
+
+    /// Returns the table of a part with so many entries. `share` makes the shared form of a label.
+    fn read_labels<'a>(
+        &mut self,
+        labels: &'a [ArchivedLabelRecord],
+        entries: usize,
+        share: fn(&mut LabelIndex, &str, &str) -> LabelRef,
+    ) -> Result<Vec<PartLabel<'a>>, SnapshotError> {
+        let broken = |rule| SnapshotError::Entry { entry: self.found.entries, rule };
+        if labels.iter().any(|label| !label_is_valid(&label.name, &label.value)) {
+            return Err(broken("labels are short and free of control characters"));
+        }
+        if labels.len() > entries * LABELS_MAX {
+            return Err(broken("a part has no more labels than its entries carry"));
+        }
+        let table = labels.iter().map(|label| {
+            let shared = (!is_own(&label.name)).then(|| share(&mut self.labels, &label.name, &label.value));
+            PartLabel { pair: (&label.name, &label.value), shared }
+        });
+        Ok(table.collect())
     }
 
     fn read_entry(
@@ -511,7 +599,6 @@ impl Installer {
         check(record.sealed_at.native().0 > 0, "a segment has the time it was sealed at")?;
         check(record.version.to_native() > 0, "versions count from 1")?;
         check(!self.growing.obstructs(path.as_str()), "no growing file needs the path of a segment")?;
-        check(self.follows(path), "paths ascend, and no file is a directory")?;
         Ok(Entry {
             id,
             path: path.as_str().into(),

@@ -82,6 +82,15 @@ impl Carriers {
     }
 }
 
+impl LabelRef {
+    /// Returns a label that no index has, for versions.
+    pub(super) fn unindexed(name: &str, value: &str) -> Self {
+        let name_bytes = u32::try_from(name.len()).expect("LABEL_BYTES_MAX fits");
+        let text = format!("{name}{SEPARATOR}{value}").into();
+        Self(Rc::new(LabelText { number: u32::MAX, name_bytes, text }))
+    }
+}
+
 impl LabelIndex {
     /// Returns the labels of an entry, in the two forms in which it stores them.
     pub(super) fn take<'a>(

@@ -5,6 +5,7 @@
 //! - [`State`] holds the entries and the proposers' sessions. Read `state` first.
 //! - [`Command`] is one log entry. `validate` checks its form, and `apply` is the only way to change a state.
 //! - [`GrowingFile`] is the entry of a file that is still appended to.
+//! - [`Kept`] marks an entry that keeps a removed key of a bucket. `past` has their rules.
 //! - [`SnapshotWriter`] writes a state as a snapshot. [`Installer`] reads a snapshot, which is the only way to replace
 //!   a state.
 //! - [`difference()`] compares a state with the segments that a node has.
@@ -32,6 +33,7 @@ mod model;
 mod objects;
 mod outcome;
 mod own_labels;
+mod past;
 mod path;
 mod receipt;
 mod retired;
@@ -60,6 +62,7 @@ pub use inline::{CommandV7, InlineFile};
 pub use install::{Installer, SnapshotError};
 pub use objects::{CommandV13, RENAME_REASON};
 pub use outcome::{Outcome, Reason, Refusal};
+pub use past::{Ages, CommandV20, FORGOTTEN_MAX, Forget, HOLD_LASTS, Kept, TICK_GAP_MAX, VERSIONS_PREFIX};
 pub use path::{PUTS_FOLDER, PathError, RESERVED_COMPONENT, SafePath, hidden_path, is_below_puts, is_hidden};
 pub use receipt::{BatchName, CommandV9};
 pub use retired::ReadableVersion;

@@ -146,9 +146,10 @@ impl State {
             let entry = Rc::clone(self.entry(&id.native()).filter(|entry| may_go(&entry.path))?);
             self.remove(&entry);
             self.watches.went(&entry);
+            self.note_discarded(&entry);
             Some(Change::Deleted { entry, reason: "abandoned".into() })
         });
-        Effect::applied(index, Changes(changes.collect()))
+        Effect::applied(index, Changes { of_operations: changes.collect(), kept: Vec::new() })
     }
 }
 

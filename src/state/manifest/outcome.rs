@@ -10,8 +10,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::path::PathError;
 use crate::base::ids::{LogIndex, NodeId, SegmentId};
 use crate::base::limits::{
-    BATCH_OPERATIONS_MAX, ENTRIES_MAX, ENTRY_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, REASON_BYTES_MAX,
-    SEGMENT_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX, TAILS_MAX,
+    BATCH_OPERATIONS_MAX, ENTRIES_MAX, ENTRY_BYTES_MAX, HOLDS_MAX, LABEL_BYTES_MAX, LABELS_MAX,
+    REASON_BYTES_MAX, SEGMENT_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX, TAILS_MAX,
 };
 use crate::base::wire::{DecodeError, ValueBytes, decode_value, encode_value};
 
@@ -143,6 +143,9 @@ pub enum Refusal {
     /// The client has given this attempt up, and has made a later one.
     #[error("a later attempt of this call has reached the log; give a new call a new id")]
     Superseded,
+    /// The limit on holds of the past is reached. Exists from level 20 on.
+    #[error("{HOLDS_MAX} restores hold the past of this shard's buckets; wait until one ends")]
+    HoldsFull,
 }
 
 /// Reason why an operation failed.

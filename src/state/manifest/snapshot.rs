@@ -8,7 +8,7 @@
 //! the same bytes for the same index, whatever they apply meanwhile.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::{Rc, Weak};
@@ -24,22 +24,29 @@ use super::entry::Entry;
 use super::fence::{Fence, FenceRecord};
 use super::format::{
     DATED_ENTRIES_VERSION, DatedEntries, EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_CLOCK,
-    HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR, HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS,
-    Head, HeadWithChange, HeadWithClock, HeadWithFence, HeadWithFloor, HeadWithGrowing, HeadWithReceipts,
-    LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
+    HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR, HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_PAST,
+    HEAD_VERSION_WITH_RECEIPTS, Head, HeadWithChange, HeadWithClock, HeadWithFence, HeadWithFloor,
+    HeadWithGrowing, HeadWithPast, HeadWithReceipts, LabelRecord, PAST_VERSION, Part, SNAPSHOT_VERSION,
+    SessionRecord,
 };
 use super::growing::GrowingRecord;
+use super::keys::ByPath;
+use super::past::{FrozenPast, KeptRecord, PastPart};
 use super::receipt::Receipt;
 use super::session::Sessions;
 use super::state::State;
-use crate::base::ids::{LogIndex, SessionId, UnixNanos};
+use crate::base::ids::{LogIndex, SessionId};
 use crate::base::limits::{SNAPSHOT_ARCHIVE_BYTES_MAX, SNAPSHOT_SLICE_BYTES};
 use crate::base::wire::archive::{
     ARCHIVE_ALIGNMENT, ARCHIVE_HEADER_BYTES, ArchiveHeader, ArchiveKind, archive_buffer, seal_archive,
 };
 
 /// Entries of a frozen view that were removed from the state since.
-type Gone = BTreeMap<Arc<str>, Rc<Entry>>;
+#[derive(Debug, Default)]
+struct Gone {
+    live: BTreeMap<Arc<str>, Rc<Entry>>,
+    versions: BTreeMap<Arc<str>, Rc<Entry>>,
+}
 
 /// Frozen views of a state, one per writer.
 #[derive(Debug, Default)]
@@ -57,7 +64,9 @@ impl Watches {
         self.0.retain(|watch| {
             let Some(gone) = watch.gone.upgrade() else { return false };
             if entry.id.index <= watch.index {
-                let other = gone.borrow_mut().insert(entry.shared_path(), Rc::clone(entry));
+                let Gone { live, versions } = &mut *gone.borrow_mut();
+                let gone = if entry.kept().is_some() { versions } else { live };
+                let other = gone.insert(entry.shared_path(), Rc::clone(entry));
                 assert!(other.is_none(), "two segments stood at {} at index {}", entry.path(), watch.index);
             }
             true
@@ -79,8 +88,8 @@ pub struct SnapshotWriter {
     floor: Option<LogIndex>,
     attempts: Vec<AttemptRecord>,
     clock: Option<ClockRecord>,
-    /// Times of the entries in the part that is being made.
-    times: Vec<UnixNanos>,
+    past: FrozenPast,
+    has_versions: bool,
     gone: Rc<RefCell<Gone>>,
     step: Step,
     ordinal: u32,
@@ -93,7 +102,16 @@ enum Step {
     Head,
     Sessions { after: Option<SessionId> },
     Entries { after: Option<Arc<str>> },
+    Horizons,
+    Versions { after: Option<Arc<str>> },
     Done,
+}
+
+/// Content of one archive, before its version is chosen.
+enum Payload {
+    Plain(Part),
+    Entries(DatedEntries),
+    Past(PastPart),
 }
 
 /// Error: the state that the snapshot was begun on was replaced. Begin another snapshot.
@@ -119,7 +137,8 @@ impl State {
             floor: self.floor,
             attempts: self.attempts.records(),
             clock: self.clock.as_ref().map(ClockRecord::new),
-            times: Vec::new(),
+            past: self.past.freeze(),
+            has_versions: !self.past.versions.is_empty(),
             gone,
             step: Step::Head,
             ordinal: 0,
@@ -155,13 +174,19 @@ impl SnapshotWriter {
         let part = match std::mem::replace(&mut self.step, Step::Done) {
             Step::Head => {
                 self.step = Step::Sessions { after: None };
-                self.head()
+                Payload::Plain(self.head())
             }
             Step::Sessions { after } => match self.sessions_part(after) {
-                Some(part) => part,
+                Some(part) => Payload::Plain(part),
                 None => self.entries_part(state, None),
             },
             Step::Entries { after } => self.entries_part(state, after),
+            Step::Horizons => {
+                let part = self.past.next_horizons();
+                self.step = self.step_after_entries();
+                Payload::Past(part)
+            }
+            Step::Versions { after } => self.versions_part(state, after),
             Step::Done => return Ok(None),
         };
         Ok(Some(self.seal(part)))
@@ -185,29 +210,54 @@ impl SnapshotWriter {
         Some(Part::Sessions(records))
     }
 
-    fn entries_part(&mut self, state: &State, after: Option<Arc<str>>) -> Part {
-        let gone = self.gone.borrow();
-        let start = after.as_deref().map_or(Unbounded, Excluded);
-        let here = state.after_path(after.as_deref());
-        let gone = gone.range::<str, _>((start, Unbounded)).map(|(_, entry)| entry);
+    fn entries_part(&mut self, state: &State, after: Option<Arc<str>>) -> Payload {
+        let (part, _, next) = self.slice(&state.by_path, &self.gone.borrow().live, after);
+        self.step = if next.is_some() { Step::Entries { after: next } } else { self.step_after_entries() };
+        Payload::Entries(part)
+    }
+
+    fn versions_part(&mut self, state: &State, after: Option<Arc<str>>) -> Payload {
+        let (part, kept, next) = self.slice(&state.past.versions, &self.gone.borrow().versions, after);
+        self.step = if next.is_some() { Step::Versions { after: next } } else { Step::Done };
+        Payload::Past(PastPart::Versions(part, kept))
+    }
+
+    fn step_after_entries(&self) -> Step {
+        match (self.past.has_horizons(), self.has_versions) {
+            (true, _) => Step::Horizons,
+            (false, true) => Step::Versions { after: None },
+            (false, false) => Step::Done,
+        }
+    }
+
+    /// Returns the next entries of the view, what the versions among them keep, and the last path if more follow.
+    fn slice(
+        &self,
+        here: &BTreeSet<ByPath>,
+        gone: &BTreeMap<Arc<str>, Rc<Entry>>,
+        after: Option<Arc<str>>,
+    ) -> (DatedEntries, Vec<KeptRecord>, Option<Arc<str>>) {
+        let range = (after.as_deref().map_or(Unbounded, Excluded), Unbounded);
+        let here = here.range::<str, _>(range).map(|ByPath(entry)| entry);
+        let gone = gone.range::<str, _>(range).map(|(_, entry)| entry);
         let mut view = View {
             here: here.filter(|entry| entry.id.index <= self.index).peekable(),
             gone: gone.peekable(),
         };
         let mut budget = Budget::new(self.slice_bytes);
         let mut labels = LabelTable::default();
-        let mut records = Vec::<EntryRecord>::new();
-        while let Some(entry) = view.peek() {
-            if !budget.takes(EntryRecord::bytes(entry)) {
-                self.step = Step::Entries { after: records.last().map(|last| Arc::clone(&last.path)) };
-                break;
-            }
+        let mut entries = Vec::<EntryRecord>::new();
+        let mut times = Vec::new();
+        let mut kept = Vec::new();
+        while let Some(entry) = view.peek().filter(|entry| budget.takes(EntryRecord::bytes(entry))) {
             let places = entry.labels().map(|label| labels.place(label)).collect();
-            records.push(EntryRecord::new(entry, places));
-            self.times.push(entry.dated_at);
+            entries.push(EntryRecord::new(entry, places));
+            times.push(entry.dated_at);
+            kept.extend(entry.kept().map(KeptRecord::new));
             view.pass();
         }
-        Part::Entries { labels: labels.records, entries: records }
+        let next = view.peek().and(entries.last()).map(|last| Arc::clone(&last.path));
+        (DatedEntries { labels: labels.records, entries, times }, kept, next)
     }
 
     /// Returns the first version of a head that has all of the state, and the head's bytes in that version.
@@ -220,7 +270,12 @@ impl SnapshotWriter {
         match (self.clock.take(), self.floor, self.growing.take()) {
             (Some(clock), floor, growing) => {
                 let head = HeadWithClock { rest, growing, floor, attempts, clock };
-                (HEAD_VERSION_WITH_CLOCK, to_bytes_in(&head, buffer))
+                match self.past.head.take() {
+                    Some(past) => {
+                        (HEAD_VERSION_WITH_PAST, to_bytes_in(&HeadWithPast { rest: head, past }, buffer))
+                    }
+                    None => (HEAD_VERSION_WITH_CLOCK, to_bytes_in(&head, buffer)),
+                }
             }
             (None, Some(floor), growing) => {
                 let head = HeadWithFloor { rest, growing, floor, attempts };
@@ -233,15 +288,18 @@ impl SnapshotWriter {
         }
     }
 
-    fn seal(&mut self, part: Part) -> AlignedVec<ARCHIVE_ALIGNMENT> {
+    fn seal(&mut self, part: Payload) -> AlignedVec<ARCHIVE_ALIGNMENT> {
         let buffer = archive_buffer(SNAPSHOT_SLICE_BYTES);
-        let times = std::mem::take(&mut self.times);
         let (version, bytes) = match (part, self.last_change, self.fence) {
-            (Part::Entries { labels, entries }, ..) if times.iter().any(|time| time.0 > 0) => {
-                let part = DatedEntries { labels, entries, times };
+            (Payload::Past(part), ..) => (PAST_VERSION, to_bytes_in::<_, rancor::Error>(&part, buffer)),
+            (Payload::Entries(part), ..) if part.times.iter().any(|time| time.0 > 0) => {
                 (DATED_ENTRIES_VERSION, to_bytes_in::<_, rancor::Error>(&part, buffer))
             }
-            (Part::Head(head), last_change, fence)
+            (Payload::Entries(DatedEntries { labels, entries, .. }), ..) => (
+                SNAPSHOT_VERSION,
+                to_bytes_in::<_, rancor::Error>(&Part::Entries { labels, entries }, buffer),
+            ),
+            (Payload::Plain(Part::Head(head)), last_change, fence)
                 if !self.receipts.is_empty()
                     || self.growing.is_some()
                     || self.floor.is_some()
@@ -256,15 +314,17 @@ impl SnapshotWriter {
                 };
                 self.encode_later_head(head, buffer)
             }
-            (Part::Head(head), last_change, Some((fence, at))) => {
+            (Payload::Plain(Part::Head(head)), last_change, Some((fence, at))) => {
                 let head = HeadWithFence { head, last_change, fence: FenceRecord { fence, at } };
                 (HEAD_VERSION_WITH_FENCE, to_bytes_in::<_, rancor::Error>(&head, buffer))
             }
-            (Part::Head(head), Some(last_change), None) => {
+            (Payload::Plain(Part::Head(head)), Some(last_change), None) => {
                 let head = HeadWithChange { head, last_change };
                 (HEAD_VERSION_WITH_CHANGE, to_bytes_in::<_, rancor::Error>(&head, buffer))
             }
-            (part, _, _) => (SNAPSHOT_VERSION, to_bytes_in::<_, rancor::Error>(&part, buffer)),
+            (Payload::Plain(part), _, _) => {
+                (SNAPSHOT_VERSION, to_bytes_in::<_, rancor::Error>(&part, buffer))
+            }
         };
         let mut bytes = bytes.expect("serialising plain values into memory has no way to fail");
         let payload_bytes = bytes.len() - ARCHIVE_HEADER_BYTES;

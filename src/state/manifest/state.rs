@@ -17,6 +17,7 @@ use super::growing::Growing;
 use super::keys::{ById, ByPath};
 use super::labels::LabelIndex;
 use super::own_labels::is_own;
+use super::past::{Past, VERSIONS_PREFIX};
 use super::path::SafePath;
 use super::receipt::Receipts;
 use super::session::{Session, Sessions};
@@ -35,6 +36,7 @@ pub struct State {
     /// Rights to change the manifest, and the log index since which they hold. 0 before the first fence.
     pub(super) fence: Fence,
     pub(super) fenced_at: LogIndex,
+    /// Segments that are no versions. `past` has the others.
     pub(super) by_path: BTreeSet<ByPath>,
     pub(super) by_id: BTreeSet<ById>,
     pub(super) labels: LabelIndex,
@@ -46,6 +48,7 @@ pub struct State {
     pub(super) attempts: Attempts,
     pub(super) floor: Option<LogIndex>,
     pub(super) clock: Option<LogClock>,
+    pub(super) past: Past,
     pub(super) growing: Growing,
     pub(super) watches: Watches,
     pub(super) sum: ManifestSum,
@@ -101,12 +104,13 @@ impl State {
         let left = [
             (0..count).all(|_| self.by_path.pop_first().is_some()),
             (0..count).all(|_| self.by_id.pop_first().is_some()),
+            (0..count).all(|_| self.past.versions.pop_first().is_some()),
             self.labels.shed(count * LABELS_MAX),
         ];
         left.contains(&true)
     }
 
-    /// Number of segments in the manifest.
+    /// Number of segments in the manifest, with the versions of buckets.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_id.len()
@@ -118,7 +122,7 @@ impl State {
         self.by_id.is_empty()
     }
 
-    /// Total size of all segments in bytes.
+    /// Total size of all segments in bytes, with the versions of buckets.
     #[must_use]
     pub fn bytes_total(&self) -> u64 {
         self.bytes_total
@@ -140,7 +144,8 @@ impl State {
     /// Returns the segment at this path.
     #[must_use]
     pub fn by_path(&self, path: &str) -> Option<&Rc<Entry>> {
-        self.by_path.get(path).map(|ByPath(entry)| entry)
+        let version = || path.starts_with(VERSIONS_PREFIX).then(|| self.past.versions.get(path))?;
+        self.by_path.get(path).or_else(version).map(|ByPath(entry)| entry)
     }
 
     /// Returns the segments after the path `after`, in byte order of their paths. A page has at most
@@ -150,7 +155,7 @@ impl State {
         Page::take(self.after_path(after), limit, |entry| &*entry.path)
     }
 
-    /// Returns the segments after a path, in byte order of their paths.
+    /// Returns the segments after a path, in byte order of their paths. No version of a bucket is among them.
     pub fn after_path(&self, after: Option<&str>) -> impl Iterator<Item = &Rc<Entry>> + use<'_> {
         let start = after.map_or(Unbounded, Excluded);
         self.by_path.range::<str, _>((start, Unbounded)).map(|ByPath(entry)| entry)
@@ -202,17 +207,29 @@ impl State {
     pub(super) fn insert(&mut self, entry: Rc<Entry>) {
         self.bytes_total += entry.bytes;
         self.sum.add(&entry);
-        self.labels.add(entry.id, entry.label_refs(), &entry.own_labels);
         assert!(self.by_id.insert(ById(Rc::clone(&entry))), "segment {} is registered twice", entry.id);
         let id = entry.id;
-        assert!(self.by_path.insert(ByPath(entry)), "the path of segment {id} is taken");
+        let paths = if entry.kept().is_some() {
+            self.past.version_bytes += entry.bytes;
+            &mut self.past.versions
+        } else {
+            self.labels.add(id, entry.label_refs(), &entry.own_labels);
+            &mut self.by_path
+        };
+        assert!(paths.insert(ByPath(entry)), "the path of segment {id} is taken");
     }
 
     pub(super) fn remove(&mut self, entry: &Entry) {
         self.bytes_total -= entry.bytes;
         self.sum.remove(entry);
-        self.labels.remove(entry.id, entry.label_refs(), &entry.own_labels);
-        let known = self.by_id.remove(&entry.id) && self.by_path.remove(&*entry.path);
+        let paths = if entry.kept().is_some() {
+            self.past.version_bytes -= entry.bytes;
+            &mut self.past.versions
+        } else {
+            self.labels.remove(entry.id, entry.label_refs(), &entry.own_labels);
+            &mut self.by_path
+        };
+        let known = self.by_id.remove(&entry.id) && paths.remove(&*entry.path);
         assert!(known, "segment {} is not in the state", entry.id);
     }
 

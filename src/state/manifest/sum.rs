@@ -163,6 +163,13 @@ fn lanes(entry: &Entry, bytes: &mut Vec<u8>) -> [u64; 4] {
             bytes.extend_from_slice(text.as_bytes());
         }
     }
+    if let Some(kept) = entry.kept() {
+        let numbers =
+            [kept.born.index.0, kept.born.ordinal.into(), kept.born_at.0, kept.ran.0, entry.dated_at.0];
+        bytes.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+        bytes.push(kept.is_replaced.into());
+        bytes.extend_from_slice(kept.key.as_bytes());
+    }
     let digest = digest(&SHA256, bytes);
     let lane = |at: usize| {
         let bytes = digest.as_ref()[at * 8..][..8].try_into().expect("eight bytes");

@@ -6,9 +6,9 @@ use ringway::status::{GroupId, Incarnation, StreamId};
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch,
     FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
-    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, Put, PutAnswer, PutReply,
-    PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
-    TailReply, TailStep, Text, Welcome,
+    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Purpose, Put, PutAnswer,
+    PutReply, PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail,
+    TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 use ringway::{ClusterId, Digest, LogIndex, NodeId, SegmentId, ShardId};
 
@@ -110,6 +110,7 @@ fn agreement() -> Vec<Sample> {
         sample(5, 1, 8, ProposeV10 { id: 11, bytes: b"batch" }),
         sample(5, 1, 8, ProposeV13 { id: 11, bytes: b"batch" }),
         sample(5, 1, 8, ProposeV16 { id: 11, bytes: b"batch" }),
+        sample(5, 1, 8, ProposeV20 { id: 11, bytes: b"batch" }),
     ]
 }
 

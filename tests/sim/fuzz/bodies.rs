@@ -6,9 +6,9 @@ use ringway::status::{GroupId, Incarnation};
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused,
     Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3,
-    ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, Put, PutAnswer, PutReply, PutStep,
-    RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply,
-    TailStep, Text, Welcome,
+    ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Purpose, Put, PutAnswer, PutReply,
+    PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
+    TailReply, TailStep, Text, Welcome,
 };
 use ringway::{ClusterId, Digest, LogIndex, NodeId, SegmentId, ShardId};
 
@@ -61,6 +61,7 @@ impl Bodies {
             Kind::ProposeV9 => ProposeV9 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV10 => ProposeV10 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV13 => ProposeV13 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
+            Kind::ProposeV20 => ProposeV20 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV16 => ProposeV16 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeReply => {
                 ProposeReply { id: chance.u64(), status: chance.byte(), bytes: self.bytes(chance) }.into()

@@ -262,10 +262,12 @@ impl Watch for Watcher {
             Applied::Command { index, effect, state } => {
                 // `repeated` is not compared: a process may keep or forget the outcome of an earlier command.
                 let entry = hash(format!("{:?} {:?}", effect.outcome, effect.changes).as_bytes());
-                checks.command(self.node, shard, *index, &effect.changes.0, entry);
+                checks.command(self.node, shard, *index, &effect.changes.of_operations, entry);
                 checks.state(self.node, shard, state);
-                let observed =
-                    checks.observer.as_mut().map(|observer| observer(shard, &effect.changes.0, state));
+                let observed = checks
+                    .observer
+                    .as_mut()
+                    .map(|observer| observer(shard, &effect.changes.of_operations, state));
                 if let Some(Err(found)) = observed {
                     checks.found.get_or_insert(found);
                 }
@@ -275,7 +277,7 @@ impl Watch for Watcher {
                     here.as_ref().is_some_and(|shard| shard.store().is_held(entry.id, entry.root))
                 };
                 let budget = checks.budgets.entry((self.node, shard.group())).or_default();
-                for change in &effect.changes.0 {
+                for change in &effect.changes.of_operations {
                     if let Change::Registered(entry) | Change::Updated { entry, .. } = change
                         && !is_here(entry)
                     {

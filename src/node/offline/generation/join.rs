@@ -209,7 +209,11 @@ fn is_comparable(last: LogPosition, end: LogPosition) -> bool {
 fn changed_paths(command: &CommandBytes) -> Option<Vec<String>> {
     match command.format() {
         CommandFormat::V1 => Command::changed_paths(command),
-        CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 | CommandFormat::V11 => None,
+        CommandFormat::V2
+        | CommandFormat::V5
+        | CommandFormat::V6
+        | CommandFormat::V11
+        | CommandFormat::V20 => None,
         CommandFormat::V3 => CommandV3::changed_paths(command),
         CommandFormat::V7 => CommandV7::changed_paths(command),
         CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::changed_paths(command),

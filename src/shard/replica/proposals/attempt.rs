@@ -53,6 +53,11 @@ impl<'a> Encoded<'a> {
         Self { bytes, format }
     }
 
+    /// Returns the bytes of a `CommandV20`.
+    pub(super) fn v20(bytes: &'a [u8]) -> Self {
+        Self { bytes, format: CommandFormat::V20 }
+    }
+
     /// Copies the bytes into a buffer with the alignment that the log needs.
     pub(super) fn to_command(self) -> CommandBytes {
         CommandBytes::copy_of(self.bytes).in_format(self.format)

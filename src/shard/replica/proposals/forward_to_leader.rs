@@ -15,13 +15,13 @@ use crate::base::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
 use crate::base::log_target;
 use crate::base::wire::{
     Body, Class, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16,
-    Purpose,
+    ProposeV20, Purpose,
 };
 use crate::net::transport::{Stream, StreamError, StreamReceiver, StreamSender};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
 use crate::shard::types::caller::Caller;
 use crate::state::manifest::{
-    Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, CommandV16, State,
+    Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, CommandV16, CommandV20, State,
 };
 use crate::uring::{Core, Notify, OneshotSender, Priority, Semaphore, oneshot};
 
@@ -42,8 +42,10 @@ impl Proposals {
     /// Returns a command as this node logs it while it leads: with its time. Behind a closed gate, that is so only if
     /// the log has a time already.
     fn for_log(&self, command: Encoded<'_>) -> CommandBytes {
-        if self.replica.gate.is_open() || self.replica.manifest().clock().is_some() {
-            CommandBytes::dated(command.bytes, command.format, Core::current().wall())
+        // A follower may learn of the level before its leader does.
+        let switches = self.replica.has_new_formats() || command.format == CommandFormat::V20;
+        if switches || self.replica.gate.is_open() || self.replica.manifest().clock().is_some() {
+            CommandBytes::dated(command.bytes, command.format, Core::current().wall(), switches)
         } else {
             command.to_command()
         }
@@ -110,6 +112,7 @@ impl Proposals {
                 Ok(Body::ProposeV10(propose)) => (propose.id, Encoded::v10(propose.bytes)),
                 Ok(Body::ProposeV13(propose)) => (propose.id, Encoded::v13(propose.bytes)),
                 Ok(Body::ProposeV16(propose)) => (propose.id, Encoded::v16(propose.bytes)),
+                Ok(Body::ProposeV20(propose)) => (propose.id, Encoded::v20(propose.bytes)),
                 Ok(_) | Err(_) => return,
             };
             let this = Rc::clone(&self);
@@ -148,6 +151,7 @@ impl Proposals {
             CommandFormat::V10 => CommandV10::proposer(&command, peer),
             CommandFormat::V13 | CommandFormat::V13Inline => CommandV13::proposer(&command, peer),
             CommandFormat::V16 | CommandFormat::V16Inline => CommandV16::proposer(&command, peer),
+            CommandFormat::V20 => CommandV20::proposer(&command, peer),
             CommandFormat::V1
             | CommandFormat::V2
             | CommandFormat::V5
@@ -220,6 +224,7 @@ impl Forwarder {
             CommandFormat::V10 => self.sender.send(ProposeV10 { id, bytes }).await,
             CommandFormat::V13 | CommandFormat::V13Inline => self.sender.send(ProposeV13 { id, bytes }).await,
             CommandFormat::V16 | CommandFormat::V16Inline => self.sender.send(ProposeV16 { id, bytes }).await,
+            CommandFormat::V20 => self.sender.send(ProposeV20 { id, bytes }).await,
             CommandFormat::V1
             | CommandFormat::V2
             | CommandFormat::V5

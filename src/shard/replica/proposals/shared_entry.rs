@@ -172,7 +172,8 @@ impl Proposals {
                 Refusal::Operation { .. }
                 | Refusal::EntryTooLong { .. }
                 | Refusal::BelowFloor { .. }
-                | Refusal::Superseded,
+                | Refusal::Superseded
+                | Refusal::HoldsFull,
             )) => {}
             Err(error) if error == Caller::refusal() => {}
             Ok(Ok(performed)) => {

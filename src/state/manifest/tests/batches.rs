@@ -90,7 +90,7 @@ fn registering_the_same_content_again_changes_nothing_and_other_content_is_refus
     let id = SegmentId { index: LogIndex(2), ordinal: 0 };
     let again = shard.apply(vec![register("a", 1)]);
     assert_eq!(again.outcome, Outcome::Applied { index: LogIndex(3), changed: 0, unchanged: 1 });
-    assert_eq!(again.changes.0, [Change::Unchanged { ordinal: 0, id: Some(id) }]);
+    assert_eq!(again.changes.of_operations, [Change::Unchanged { ordinal: 0, id: Some(id) }]);
     assert_eq!(shard.reason(register("a", 2)), Reason::AlreadyExists { id });
 }
 
@@ -102,7 +102,9 @@ fn an_update_is_a_new_segment_of_the_next_version_at_a_path_that_must_be_there()
     let effect = shard.apply(vec![update("a", 2)]);
     let entry = shard.state.by_path("a").expect("updated");
     assert_eq!((entry.id.index, entry.version, entry.root), (LogIndex(4), 2, Digest([2; 32])));
-    let [Change::Updated { entry: came, previous }] = &*effect.changes.0 else { panic!("{effect:?}") };
+    let [Change::Updated { entry: came, previous }] = &*effect.changes.of_operations else {
+        panic!("{effect:?}")
+    };
     assert_eq!((came, previous.version), (entry, 1));
     assert_eq!(shard.state.entry(&previous.id), None);
     let again = shard.apply(vec![update("a", 2)]);
@@ -117,7 +119,9 @@ fn a_delete_gives_its_reason_and_an_unknown_path_is_a_success() {
     shard.apply(vec![register("a", 1)]);
     let effect = shard.apply(vec![delete("a"), delete("a")]);
     assert_eq!(effect.outcome, Outcome::Applied { index: LogIndex(3), changed: 1, unchanged: 1 });
-    assert!(matches!(&effect.changes.0[0], Change::Deleted { reason, .. } if &**reason == "compaction:7"));
+    assert!(
+        matches!(&effect.changes.of_operations[0], Change::Deleted { reason, .. } if &**reason == "compaction:7")
+    );
     assert!(shard.state.is_empty());
     assert_eq!(shard.state.bytes_total(), 0);
 }
@@ -240,7 +244,7 @@ fn a_repeated_proposal_is_applied_once_and_gets_the_same_outcome() {
     assert_eq!(again.outcome, Outcome::Refused(Refusal::Expired { low_water: 2 }));
     let kept = { Shard { state: State::new(), number: 2 }.bytes(vec![delete("a")]) };
     let again = shard.state.apply(LogIndex(51), &kept);
-    assert!(again.repeated && again.changes.0.is_empty());
+    assert!(again.repeated && again.changes.of_operations.is_empty());
     assert_eq!(again.outcome, Outcome::Applied { index: LogIndex(3), changed: 1, unchanged: 0 });
     assert!(shard.state.is_empty(), "the late registration did not bring it back: {first:?}");
 }

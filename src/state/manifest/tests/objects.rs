@@ -75,7 +75,10 @@ fn hidden_segments_are_no_change_and_only_they_are_discarded_also_past_a_fence()
     assert_eq!(late.outcome, Outcome::Refused(Refusal::Fenced { epoch: 1, holder: NodeId(7) }));
 
     let discard = CommandV13::Discard(state.entries(None).map(|entry| entry.id).collect()).encode();
-    assert_eq!([6, 7].map(|index| state.apply_v13(LogIndex(index), &discard).changes.0.len()), [1, 0]);
+    assert_eq!(
+        [6, 7].map(|index| state.apply_v13(LogIndex(index), &discard).changes.of_operations.len()),
+        [1, 0]
+    );
     assert_eq!((state.len(), state.hidden().count(), state.last_change()), (1, 0, Some(LogIndex(2))));
 }
 
