@@ -52,6 +52,10 @@ pub enum Broken {
     FloorIgnoresVoters,
     /// An object keeps its proposer's time, also if it replaces a newer one.
     ObjectTimeFalls,
+    /// A node takes its own clock for the agreed time.
+    OwnClockTrusted,
+    /// The entries of a clock that has jumped and come back count at their dates.
+    ReturnUnnoticed,
     /// A registrar does not ask for the outcome of proposals that an earlier process sent, and treats them as never
     /// applied.
     AskedAgain,

@@ -10,6 +10,7 @@
 //! | `broken` | faults that tests inject |
 //! | `job`, `backoff` | background threads that end with their owners, and the delays between retries |
 //! | `heap` | a hint for the allocator |
+//! | `clocks` | the time on which the nodes agree |
 //! | `buckets` | the paths of buckets, the time of a log, and ranges of notes (D46) |
 //! | `text` | the decoding of the text files that people write |
 //! | `wire` | frames and records as bytes |
@@ -18,6 +19,7 @@
 pub(crate) mod backoff;
 pub mod broken;
 pub(crate) mod buckets;
+pub(crate) mod clocks;
 pub mod config;
 pub mod digest;
 pub(crate) mod error;

@@ -11,6 +11,7 @@ pub(crate) mod admin;
 pub(crate) mod bucket_limits;
 pub(crate) mod buckets;
 pub(crate) mod checked_file;
+mod clocks;
 pub(crate) mod custody;
 pub(crate) mod duties;
 pub(crate) mod engine;

@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 
 use super::own_problems::LOST_AFTER;
 use super::status_report::{log_not_ready, outside_of_cluster};
-use crate::base::ids::{GroupId, NodeId, ShardId};
+use crate::base::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::base::problems::ProblemKind;
 use crate::node::state::core_node::CoreNode;
 use crate::raft::{Group, Machine};
 use crate::shard::Shard;
 use crate::state::cluster::Role;
 use crate::uring::Core;
+
+/// Largest error of a clock with which a node takes the clients of S3. Their signatures allow 15 minutes.
+const CLOCK_ERROR_MAX: Nanos = Nanos::from_secs(600);
 
 /// Fact about a node's fitness for clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +35,8 @@ pub enum Fitness {
     LacksVote(GroupId),
     /// The node has no copy of a growing file of this shard.
     LacksGrowingFile(ShardId),
+    /// The node's clock is so far from the agreed time that S3 would soon refuse its clients' signatures.
+    ClockWrong,
     /// A shard works together with other nodes.
     InContact,
 }
@@ -47,6 +52,9 @@ pub(crate) fn of_core(node: &CoreNode) -> Vec<Fitness> {
         if control.group.machine().borrow().duties().plan(config.node).0.is_drained {
             facts.push(Fitness::Unfit("the node is drained".to_owned()));
         }
+        let now = Core::current().clocks();
+        let error = node.parts.clocks.agreed(now).map_or(0, |agreed| agreed.time.0.abs_diff(now.wall.0));
+        facts.extend((error > CLOCK_ERROR_MAX.0).then_some(Fitness::ClockWrong));
         // With placement, only some nodes vote in the cluster group.
         let voting = control.group.voters().into_keys().collect();
         let chosen = control.group.state().cluster_voters(&voting, &BTreeSet::new());

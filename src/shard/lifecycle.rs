@@ -26,7 +26,7 @@ use crate::shard::migrate::Gate;
 use crate::shard::objects::Objects;
 use crate::shard::readers::{Readers, open_readable};
 use crate::shard::registrar::Registrar;
-use crate::shard::replica::{Proposals, Replica, Reserves};
+use crate::shard::replica::{Dates, Proposals, Replica, Reserves};
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
 use crate::shard::streams::Streams;
 use crate::shard::uploads::Uploads;
@@ -45,6 +45,7 @@ impl Shard {
             options;
         let ShardOptions { delete_grace, spread, helpers, neighbours, resolver, pacer, derive_page, .. } =
             options;
+        let dates = Dates::new(options.clocks);
         let receiving = pacer.clone();
         let neighbours = Cell::new(neighbours);
         let options =
@@ -67,6 +68,7 @@ impl Shard {
             journal,
             problems,
             reserves,
+            dates,
             changed: Notify::default(),
             gate: Gate::default(),
             running: Default::default(),

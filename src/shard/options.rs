@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use crate::base::clocks::Clocks;
 use crate::base::config::Spread;
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Incarnation, Nanos, NodeId, ShardId};
@@ -61,6 +62,8 @@ pub struct ShardOptions {
     pub derive_page: usize,
     /// Problems of the node.
     pub problems: Problems,
+    /// Clocks of the cluster's voters.
+    pub clocks: Clocks,
 }
 
 /// Reason why a shard could not begin to work.

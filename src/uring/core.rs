@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
+use crate::base::clocks::Now;
 use crate::base::ids::{Nanos, UnixNanos};
 use crate::base::limits::{ROUND_BULK_TIME_MAX, SEND_GRACE, TURN_BULK_POLLS_MAX, TURN_POLLS_MAX};
 
@@ -426,7 +427,13 @@ impl Core {
         self.0.ring.borrow().now()
     }
 
-    /// Returns the wall-clock time. No decision depends on it.
+    /// Returns the wall-clock time together with the steady one.
+    pub(crate) fn clocks(&self) -> Now {
+        let ring = self.0.ring.borrow();
+        Now { wall: ring.wall(), steady: ring.steady() }
+    }
+
+    /// Returns the wall-clock time of this host, which may be wrong.
     #[must_use]
     pub fn wall(&self) -> UnixNanos {
         self.0.ring.borrow().wall()

@@ -95,7 +95,12 @@ pub trait Ring {
     /// Returns the monotonic time.
     fn now(&self) -> Nanos;
 
-    /// Returns the wall-clock time, for people and for proposers. No decision depends on it.
+    /// Returns a monotonic time that also runs while the system is suspended.
+    fn steady(&self) -> Nanos {
+        self.now()
+    }
+
+    /// Returns the wall-clock time of this host, which may be wrong.
     fn wall(&self) -> UnixNanos;
 
     /// Fills `out` with random bytes of cryptographic quality.

@@ -119,9 +119,9 @@ pub mod keys {
 /// Buckets and their past.
 pub mod buckets {
     pub use crate::base::buckets::{
-        BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, DELETED_BUCKET, Doubt, KEEP_LABEL,
-        Life, LogClock, Moment, NotedRange, QUOTA_LABEL, RULES_LABEL, Setback, Stamp, bucket_of, place_of,
-        reach,
+        BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, DELETED_BUCKET, Doubt, Jump,
+        KEEP_LABEL, Life, LogClock, Moment, NotedRange, QUOTA_LABEL, RULES_LABEL, Setback, Stamp, bucket_of,
+        place_of, reach,
     };
     #[cfg(feature = "backup")]
     pub use crate::flows::backup::{SavedBucket, saved_bucket};

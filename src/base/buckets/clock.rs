@@ -3,6 +3,7 @@
 //! A leader whose clock is a little behind does not move the time back. A larger difference does, and is remembered.
 //! Otherwise one leader with a clock far ahead would give all later entries one time.
 
+use super::jumps::Jump;
 use crate::base::ids::Nanos;
 
 /// Largest difference of two leaders' clocks that the time absorbs.
@@ -57,6 +58,9 @@ pub struct LogClock {
     pub setbacks: Vec<Setback>,
     /// Highest time before a setback that the list has lost.
     pub doubted_until: u64,
+    /// Latest jumps since the shard's switch, in the order of the log.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub jumps: Vec<Jump>,
 }
 
 /// Times that name no single entry for certain.
@@ -71,11 +75,11 @@ pub struct Doubt {
 /// Place between two entries of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Moment {
-    time: u64,
+    pub(super) time: u64,
     /// Entries below this index precede the moment, whatever their times.
-    floor: u64,
+    pub(super) floor: u64,
     /// Last index that may precede the moment.
-    ceiling: u64,
+    pub(super) ceiling: u64,
 }
 
 impl LogClock {
@@ -85,7 +89,7 @@ impl LogClock {
     /// Begins an era with this entry.
     #[must_use]
     pub fn new(era: Stamp) -> Self {
-        Self { era, now: era.time, setbacks: Vec::new(), doubted_until: 0 }
+        Self { era, now: era.time, setbacks: Vec::new(), doubted_until: 0, jumps: Vec::new() }
     }
 
     /// Notes the reading of the leader's clock in the next entry.

@@ -1,18 +1,20 @@
 //! Plain values about buckets and their past, which the manifest, the trash and the program share (decision D46).
 //!
 //! - `paths` tells which objects of a shard belong to a bucket.
-//! - `clock` has the time of a shard's log, and turns a time into a place in that log.
+//! - `clock` has the time of a shard's log, and `jumps` turns a time into a place in that log.
 //! - `ranges` has the parts of a log for which a node knows every removal, and joins those of several nodes.
 //!
 //! The module is pure. Times are nanoseconds since 1970, and indexes are those of the shard's log.
 
 mod clock;
+mod jumps;
 mod paths;
 mod ranges;
 #[cfg(test)]
 mod tests;
 
 pub use clock::{Doubt, Life, LogClock, Moment, Setback, Stamp};
+pub use jumps::Jump;
 pub use paths::{
     BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, DELETED_BUCKET, KEEP_LABEL, QUOTA_LABEL,
     RULES_LABEL, bucket_of, place_of,

@@ -169,7 +169,7 @@ kinds! {
     EngineMissing = "engine_missing" Critical after 5,
     /// The engine of a shard fails again and again on a node.
     EngineFailing = "engine_failing" Degraded after 0,
-    /// The clock of a node differs from the others by a minute or more. Only the verdict has this kind, as a note.
+    /// The node's clock is over a minute from the agreed time, or there is none. The verdict has it as a note.
     ClockDiffers = "clock_differs" Notice after 0,
     /// A disk of the node has stopped to complete reads or writes (docs/reference/hosts.md#disks).
     DiskHangs = "disk_hangs" Degraded after 0,

@@ -54,6 +54,8 @@ pub struct StatusReport {
     pub s3: Option<S3Status>,
     /// Work of that endpoint which a stop would end.
     pub s3_work: S3Work,
+    /// Time on which the voters' clocks agree, in nanoseconds since 1970. `None` without one.
+    pub agreed_time_nanos: Option<u64>,
 }
 
 /// Members of the cluster.
@@ -100,6 +102,7 @@ pub(super) fn report(engine: &Engine) -> Result<StatusReport, Refusal> {
         disk,
         s3,
         s3_work: figures::work(engine),
+        agreed_time_nanos: engine.agreed_time().wait().map_err(unavailable)?.map(|time| time.0),
     })
 }
 

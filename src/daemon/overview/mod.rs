@@ -2,7 +2,7 @@
 //!
 //! 1. `gather` asks the engine for the members and the placement, and each member for its `figures`.
 //! 2. `grid` derives the state of each copy of each shard, and `engines` that of each engine.
-//! 3. `verdict` judges the cluster by fields, never by texts. It also compares the members' clocks.
+//! 3. `verdict` judges the cluster by fields, never by texts.
 //! 4. `findings` merges the problems of all members into lines for people, and `causes` groups them by event.
 //! 5. `events` keeps the latest changes that this node has seen.
 

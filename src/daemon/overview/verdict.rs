@@ -20,15 +20,13 @@ use crate::base::problems::{Problem, ProblemKind, Severity};
 use crate::daemon::buckets::BucketRow;
 use crate::shard::types::duties::ClusterMember;
 
-/// Difference from which on a clock is named. The members read their clocks within some seconds of each other.
-const CLOCK_DIFFERENCE_SECONDS: u64 = 60;
-
 /// Problems of a node that finds no leader. They are an outage only if the cluster has none either.
 const LEADERLESS: [ProblemKind; 4] =
     [ProblemKind::NoLeader, ProblemKind::NoMajority, ProblemKind::NotFounded, ProblemKind::NotAMember];
 
 /// Kinds whose notices only name work that is due. Counting them would block the restarts that do this work.
-const REMINDERS: [ProblemKind; 2] = [ProblemKind::CertificateEnds, ProblemKind::ConfigNotInForce];
+const REMINDERS: [ProblemKind; 3] =
+    [ProblemKind::CertificateEnds, ProblemKind::ClockDiffers, ProblemKind::ConfigNotInForce];
 
 /// Time after its start from which on a node that lacks files has the problem `shard_behind`.
 const STARTING_SECONDS: u64 = 70;
@@ -96,7 +94,7 @@ impl Verdict {
             reported: known.problems().map(|(_, one)| (one.kind, one.shard, one.node)).collect(),
             troubled: BTreeSet::new(),
             problems: Vec::new(),
-            warnings: differing_clocks(known),
+            warnings: Vec::new(),
             notes: Vec::new(),
         };
         known.problems().for_each(|(node, problem)| judge.report(node, problem, shards));
@@ -348,36 +346,4 @@ impl fmt::Display for Grade {
             Self::Critical => "critical",
         })
     }
-}
-
-/// Returns a problem for each clock that is far from the middle one. Of two middle ones, the nearer to this node's
-/// counts.
-fn differing_clocks(known: &Known<'_>) -> Vec<Located> {
-    let clocks = known.figures.iter().filter_map(|(node, figures)| Some((figures.clock?, *node)));
-    let mut clocks = Vec::from_iter(clocks);
-    clocks.sort_unstable();
-    let middle = [clocks.len().saturating_sub(1) / 2, clocks.len() / 2];
-    let middle = middle.into_iter().filter_map(|place| clocks.get(place).copied());
-    let Some((right, _)) = middle.min_by_key(|(clock, _)| clock.abs_diff(known.now)) else {
-        return Vec::new();
-    };
-    let problem = |(clock, node): (u64, u64)| {
-        let seconds = clock.abs_diff(right);
-        let (unit, name) = match seconds {
-            0..5400 => (60, "minute"),
-            5400..129_600 => (3600, "hour"),
-            129_600.. => (86_400, "day"),
-        };
-        let count = seconds.saturating_add(unit / 2) / unit;
-        let time = format!("{count} {name}{}", if count == 1 { "" } else { "s" });
-        let way = if clock > right { "ahead of" } else { "behind" };
-        let message = format!("the clock is about {time} {way} that of other members");
-        let remedy = "set the clocks, as by NTP; the trash, certificates and tokens end by them";
-        (Some(node), Problem::new(ProblemKind::ClockDiffers, message, remedy))
-    };
-    clocks
-        .into_iter()
-        .filter(|(clock, _)| clock.abs_diff(right) >= CLOCK_DIFFERENCE_SECONDS)
-        .map(problem)
-        .collect()
 }

@@ -7,6 +7,7 @@ use crate::daemon::cuts::requests::lacking_last_cut;
 use crate::handles::engine::Engine;
 use crate::handles::serving::fitness;
 use crate::node::fitness::Fitness;
+use crate::s3;
 use crate::shard::types::duties::{ClusterMember, ClusterReport};
 
 /// Problems with which a voter takes no entries of a group.
@@ -49,6 +50,9 @@ fn judge_alone(engine: &Engine, facts: &[Fitness], is_starting: bool) -> Result<
     for fact in facts {
         match fact {
             Fitness::Unfit(why) => return Err(why.clone()),
+            Fitness::ClockWrong if s3::figures::rules(engine).is_some() => {
+                return Err("the clock is over ten minutes from that of other members; set it".to_owned());
+            }
             Fitness::CatchingUp(why) if is_starting => return Err(format!("the node starts: {why}")),
             Fitness::LacksVote(group) if is_starting => {
                 return Err(format!("the node starts: the node does not vote in group {group} yet"));
@@ -60,6 +64,7 @@ fn judge_alone(engine: &Engine, facts: &[Fitness], is_starting: bool) -> Result<
             | Fitness::LacksVote(_)
             | Fitness::LacksGrowingFile(_)
             | Fitness::Stalled { .. }
+            | Fitness::ClockWrong
             | Fitness::InContact => {}
         }
     }

@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::clocks::compare_clocks;
 use super::duties::keeper::begin_keeper;
 use super::serve::serve_questions;
 use crate::base::broken::{self, Broken};
@@ -81,6 +82,8 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     let facts = FactsHeard::begin(&group, root.clone(), parts.is_simulated());
     let duties = begin_keeper(parts, Rc::clone(&placing), group.clone(), root.clone(), identity.incarnation);
     serve_questions(&duties);
+    let compare = compare_clocks(group.clone(), parts.clocks.clone(), parts.problems.reporter());
+    drop(core.spawn(Priority::Urgent, compare));
     Ok(Control {
         parts: Rc::clone(parts),
         transport: transport.clone(),

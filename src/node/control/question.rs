@@ -63,6 +63,8 @@ pub(crate) enum Question {
     Placing(Vec<u8>),
     /// Asks the member for its offers to write shards.
     Offers,
+    /// Asks the member for the time of its clock. The answer has the nanoseconds since 1970, as a u64.
+    Time,
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use super::clocks::own_time;
 use super::duties::member_report::own_report;
 use super::duties::offers::own_offers;
 use super::duties::problems;
@@ -56,6 +57,7 @@ async fn answer(keeper: &DutyKeeper, peer: NodeId, bytes: &[u8]) -> Result<Vec<u
         Question::ShardLog(shard) => answer_survey(&keeper.parts, shard).await,
         Question::Placing(bytes) => answer_placing(&keeper.parts.cores[0], &bytes).await,
         Question::Offers => Ok(encode_value(&own_offers(keeper)).to_vec()),
+        Question::Time => Ok(own_time()),
         Question::Report => Ok(own_report(keeper).await.encode()),
         Question::Problems => {
             Ok(problems::encode(keeper.parts.problems.list(), keeper.parts.problems.tools()))

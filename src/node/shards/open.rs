@@ -226,6 +226,7 @@ async fn open_shard(
         health: health_options(parts, id),
         derive_page: hooks.derive_page(),
         problems: parts.problems.clone(),
+        clocks: parts.clocks.clone(),
     });
     let shard = opened.await.map_err(|error| OpenError::files(&path, error))?;
     shard.streams.spread_to(stream_cores(parts));

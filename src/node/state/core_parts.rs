@@ -9,6 +9,7 @@ use super::duty_board::DutyBoard;
 use super::facts::EngineFacts;
 use super::founding::Founding;
 use super::request::Request;
+use crate::base::clocks::Clocks;
 use crate::base::config::{CONGESTION_AUTO, DigestConfig, NodeConfig, RaftConfig};
 use crate::base::digest::{Kernel, UnknownKernel};
 use crate::base::ids::{GroupId, Nanos, ShardId};
@@ -78,6 +79,8 @@ pub(crate) struct CoreParts {
     pub(crate) duties: Arc<DutyBoard>,
     /// Signs of life that stand for the heartbeats of sleeping groups, shared by all cores.
     pub(crate) signs: Arc<NodeSigns>,
+    /// Clocks of the cluster's voters, shared by all cores.
+    pub(crate) clocks: Clocks,
     /// Problems of the node, shared by all cores.
     pub(crate) problems: Problems,
     /// Notes on the shards that are not open, shared by all cores.
@@ -122,6 +125,7 @@ impl CoreParts {
             engine_facts: Arc::default(),
             duties: Arc::default(),
             signs: Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), sleep_after)),
+            clocks: Clocks::new(config.node),
             problems: Problems::default(),
             presences: Presences::new(config.shards),
             trash: None,

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use super::barrier::Barriers;
+use super::dates::Dates;
 use super::reserves::Reserves;
 use super::tasks::Tasks;
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
@@ -38,6 +39,7 @@ pub struct Replica {
     pub(crate) journal: Dir,
     pub(crate) problems: Problems,
     pub(crate) reserves: Reserves,
+    pub(crate) dates: Dates,
     /// Notified after every change that a task may wait for: watermarks, announcements, roles.
     pub(crate) changed: Notify,
     pub(crate) gate: Gate,

@@ -4,10 +4,12 @@
 //! - `tasks` runs the work of all parts, from the start to the close.
 //! - `barrier` waits until the manifest is current.
 //! - `reserves` knows whether the disks take new data, and `turns` limits the open files of reads and uploads.
+//! - `dates` has the agreed time, and gives entries their dates.
 //! - `proposals` is the way into the log.
 
 mod barrier;
 mod context;
+mod dates;
 mod proposals;
 mod reserves;
 mod tasks;
@@ -15,6 +17,7 @@ mod turns;
 
 pub(crate) use context::segment_want;
 pub use context::{Addresses, Replica};
+pub(crate) use dates::Dates;
 pub(crate) use proposals::{
     Answered, Decision, Encoded, FOREIGN_SESSION, FileIdentity, Performed, Prepared, Preparing, Recognition,
     Rules,

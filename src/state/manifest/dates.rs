@@ -86,6 +86,7 @@ impl ArchivedClockRecord {
             now: self.now.to_native(),
             setbacks,
             doubted_until: self.doubted_until.to_native(),
+            jumps: Vec::new(),
         })
     }
 }

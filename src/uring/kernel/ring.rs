@@ -402,6 +402,10 @@ impl Ring for KernelRing {
         sys::monotonic()
     }
 
+    fn steady(&self) -> Nanos {
+        sys::boot_time()
+    }
+
     fn wall(&self) -> UnixNanos {
         sys::wall()
     }

@@ -198,6 +198,10 @@ impl Ring for ThreadRing {
         sys::monotonic()
     }
 
+    fn steady(&self) -> Nanos {
+        sys::boot_time()
+    }
+
     fn wall(&self) -> UnixNanos {
         sys::wall()
     }
