@@ -243,6 +243,18 @@ pub enum Broken {
     UploadUseIgnored,
     /// New data may take the last byte of a disk.
     ReserveIgnored,
+    /// The free space of a file system counts as true, also if it lacks the latest writes and removals.
+    LateSpaceTrusted,
+    /// A holder gives up data for a content whose told size cannot fit.
+    ToldSizeIgnored,
+    /// The bytes of a stream go to the holders before a majority has room for them all.
+    RoomUnasked,
+    /// Each name of a damaged file is repaired by itself.
+    RepairedByName,
+    /// Damaged names are linked to another file with their root, without a look at its content.
+    MendedUnverified,
+    /// The trash counts the size of a file that a held segment shares.
+    SharedFileCharged,
     /// A copy goes although those that stay were not read.
     RotCounted,
     /// Each deleted file is removed by a task of its own.

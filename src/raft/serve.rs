@@ -358,7 +358,7 @@ impl<M: Machine> Server<M> {
         }
         let unknown =
             |errno| SnapshotFault::Disk { doing: "find room for", file: "that is announced".into(), errno };
-        let space = self.0.state_store.dir().space().await.map_err(unknown)?;
+        let space = self.0.state_store.dir().true_space().await.map_err(unknown)?;
         let before = self.0.incoming.borrow().as_ref().map_or(0, Incoming::received);
         let available = space.available.saturating_add(before);
         // The snapshot may bring the deletions that free the disk.

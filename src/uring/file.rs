@@ -691,13 +691,25 @@ impl Dir {
         }
     }
 
-    /// Returns the size and the free space of the file system.
+    /// Returns the size and the free space of the file system. On btrfs, the latest changes may not show.
     ///
     /// # Errors
     /// The kernel's error.
     pub async fn space(&self) -> Result<Space, Errno> {
-        match submit(Op::Space { dir: Rc::clone(&self.0) }).await.0? {
-            Outcome::Space(space) => Ok(space),
+        Ok(self.look_at_space(false).await?.0)
+    }
+
+    /// Returns the space with all changes so far. That takes a commit on btrfs.
+    pub(crate) async fn true_space(&self) -> Result<Space, Errno> {
+        Ok(self.look_at_space(true).await?.0)
+    }
+
+    /// Returns the space, and whether it may lack the latest changes.
+    pub(super) async fn look_at_space(&self, commits: bool) -> Result<(Space, bool), Errno> {
+        let is_late_ignored = broken::is(Broken::LateSpaceTrusted);
+        match submit(Op::Space { dir: Rc::clone(&self.0), commits: commits && !is_late_ignored }).await.0? {
+            Outcome::Space(space) => Ok((space, false)),
+            Outcome::LateSpace(space) => Ok((space, !is_late_ignored)),
             other => unreachable!("a space query completed with {other:?}"),
         }
     }

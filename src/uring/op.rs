@@ -104,8 +104,9 @@ pub enum Op {
     /// Lists the names in a directory, sorted, without `.` and `..`. May block, and so runs on a helper thread.
     /// The names that `filter` takes are left out. -> `Names`
     List { dir: Rc<Handle>, filter: Option<Arc<dyn NameFilter>> },
-    /// Reads the size and the free space of the file system. May block. -> `Space`
-    Space { dir: Rc<Handle> },
+    /// Reads the size and the free space of the file system. With `commits`, one that shows changes late commits first.
+    /// May block. -> `Space` or `LateSpace`
+    Space { dir: Rc<Handle>, commits: bool },
     /// Takes the exclusive advisory lock of an open file without waiting. `Errno::AGAIN` if another process holds it.
     /// -> `Done`
     Lock { file: Rc<Handle> },
@@ -217,6 +218,8 @@ pub enum Outcome {
     Names(Vec<Name>),
     /// Size and free space of a file system.
     Space(Space),
+    /// Size and free space of a file system as of its last commit. Later writes and removals may not show.
+    LateSpace(Space),
     /// Mapping of a file.
     Mapped(Mapping),
     /// Completed zero-copy send. The core makes it from the send's `Count` and `Notified`; a ring never returns it.

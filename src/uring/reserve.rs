@@ -2,6 +2,9 @@
 //!
 //! A look at the file system takes a system call on another thread. Between two looks, the reserve counts what it has
 //! granted. It looks again after a second, or after an eighth of the room is gone, because others write too.
+//!
+//! btrfs shows writes and removals only after a commit. There the granted room stays in the account until the reserve
+//! has caused a commit, which it does when that room begins to matter. See kernel-notes/free-space.md.
 
 use std::cell::Cell;
 
@@ -23,6 +26,9 @@ const INODES_MAX: u64 = 1024;
 const MARGIN: Room = Room { bytes: 1 << 20, inodes: 8 };
 /// Part of the room that is granted between two looks.
 const UNSEEN_PART: u64 = 8;
+/// Part of the room that is granted between two commits. No look shows what the other shards of the disk have granted
+/// meanwhile, so the part is small enough for all of them.
+const UNCOMMITTED_PART: u64 = 64;
 /// Smallest space that a file with content takes.
 const BLOCK_BYTES: u64 = 4096;
 
@@ -57,8 +63,11 @@ pub struct Reserve {
     looking: Semaphore,
     /// Room of the grants that exist.
     granted: Cell<Room>,
-    /// Room that was used since the last look began.
+    /// Room that was used, and that the last look may not show.
     used: Cell<Room>,
+    /// Whether the file system shows changes only after a commit.
+    is_late: Cell<bool>,
+    committed_at: Cell<Option<Nanos>>,
 }
 
 /// Room for one write. Keep the value until the file system has allocated the room.
@@ -158,19 +167,37 @@ impl Reserve {
     /// Returns the admission for a folder's file system.
     #[must_use]
     pub fn on(dir: Dir) -> Self {
-        let (seen, looks, granted, used) = Default::default();
-        Self { dir, seen, looks, looking: Semaphore::new(1), granted, used }
+        let (seen, looks, granted, used, is_late, committed_at) = Default::default();
+        Self { dir, seen, looks, looking: Semaphore::new(1), granted, used, is_late, committed_at }
     }
 
     /// Grants room, or returns `None` if a new look shows that there is none.
     pub async fn grant(&self, need: Room, reach: Reach) -> Option<Grant<'_>> {
-        if self.is_look_due(need) || (reach == Reach::BeforeReserve && !self.has_room(need, reach)) {
-            Box::pin(self.look()).await;
+        if self.is_look_due(need)
+            || self.is_commit_due(need, reach)
+            || (reach == Reach::BeforeReserve && !self.has_room(need, reach))
+        {
+            Box::pin(self.look(need, reach)).await;
         }
         self.has_room(need, reach).then(|| {
             self.granted.set(self.granted.get().plus(need));
             Grant(self, need)
         })
+    }
+
+    /// Returns the space of the file system for a decision, without the room that is granted. Returns `None` if the
+    /// file system tells none.
+    ///
+    /// `is_short` tells whether a figure would make the caller refuse or give up data. Such a figure has every write
+    /// and every removal so far. That takes a commit on btrfs, so a lack that the caller cannot act on should not count.
+    pub async fn space(&self, is_short: impl Fn(Space) -> bool) -> Option<Space> {
+        self.look_if_due().await;
+        if is_short(self.ungranted()?) {
+            self.looking.room().await;
+            let _turn = self.looking.take();
+            Box::pin(self.read(self.is_late.get())).await;
+        }
+        self.ungranted()
     }
 
     /// Returns whether there is room, as far as the last look tells.
@@ -193,8 +220,15 @@ impl Reserve {
     /// Looks at the file system, unless the last look still counts.
     pub async fn look_if_due(&self) {
         if self.is_look_due(Room::default()) {
-            Box::pin(self.look()).await;
+            Box::pin(self.look(Room::default(), Reach::ToReserve)).await;
         }
+    }
+
+    fn ungranted(&self) -> Option<Space> {
+        let space = self.seen.get()?.1?;
+        let taken = self.granted.get().plus(self.used.get());
+        let available = space.available.saturating_sub(taken.bytes);
+        Some(Space { available, free_inodes: space.free_inodes.saturating_sub(taken.inodes), ..space })
     }
 
     fn room(&self, reach: Reach) -> Option<Room> {
@@ -207,19 +241,43 @@ impl Reserve {
             || self.room(Reach::ToReserve).is_some_and(|room| !room.part(UNSEEN_PART).holds(unseen))
     }
 
+    /// Returns whether changes that do not show yet could decide about a write.
+    fn is_commit_due(&self, need: Room, reach: Reach) -> bool {
+        let used = self.used.get();
+        let unseen = need.plus(self.granted.get()).plus(used).plus(MARGIN.part(UNCOMMITTED_PART));
+        let is_recent = |at| Core::current().now().since(at) < Self::LOOK_LASTS;
+        self.is_late.get()
+            && self.room(reach).is_some_and(|room| !room.part(UNCOMMITTED_PART).holds(unseen))
+            && (used != Room::default() || !self.committed_at.get().is_some_and(is_recent))
+    }
+
     /// Waits for a look that has begun after the call. Callers that wait at the same time share it.
-    async fn look(&self) {
+    async fn look(&self, need: Room, reach: Reach) {
         let before = self.looks.get();
         self.looking.room().await;
         let _turn = self.looking.take();
         if self.looks.get() == before {
             self.looks.set(before + 1);
-            let used = self.used.get();
-            let space = self.dir.space().await.ok();
-            self.used.set(self.used.get().less(used));
-            // Some file systems in user space give no size.
-            self.seen.set(Some((Core::current().now(), space.filter(|space| space.total > 0))));
+            self.read(false).await;
         }
+        if self.is_commit_due(need, reach) {
+            self.read(true).await;
+        }
+    }
+
+    /// Reads the figures of the file system. The caller has the turn.
+    async fn read(&self, commits: bool) {
+        let used = self.used.get();
+        let found = self.dir.look_at_space(commits).await.ok();
+        let now = Core::current().now();
+        if found.is_some_and(|(_, is_late)| is_late) {
+            self.is_late.set(true);
+        } else {
+            self.used.set(self.used.get().less(used));
+            self.committed_at.set(Some(now));
+        }
+        // Some file systems in user space give no size.
+        self.seen.set(Some((now, found.map(|(space, _)| space).filter(|space| space.total > 0))));
     }
 }
 

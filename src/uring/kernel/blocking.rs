@@ -13,6 +13,7 @@ use crate::uring::op::{CName, Name, NameFilter, Outcome, Owner, SmallRead, Space
 use super::finish::stat;
 use super::helper::Work;
 use super::read_small::read_small;
+use super::space::space;
 use super::sync_all::sync_all;
 use super::sys;
 
@@ -44,6 +45,7 @@ pub(super) enum Job {
     },
     Space {
         dir: i32,
+        commits: bool,
     },
     ReadSmall {
         dir: i32,
@@ -95,6 +97,7 @@ pub(super) enum Reply {
     Names(Vec<Name>),
     Synced(Vec<Synced>),
     Space(Space),
+    LateSpace(Space),
     Mapped(Option<memmap2::Mmap>),
 }
 
@@ -110,7 +113,7 @@ impl Work for Job {
             Self::Link { from, to } => sys::link(from.0, &from.1, to.0, &to.1).map(|()| Reply::Done),
             Self::Stats { dir, names } => Ok(Reply::Stats(stats(dir, &names))),
             Self::List { dir, filter } => list(dir, filter.as_deref()).map(Reply::Names),
-            Self::Space { dir } => sys::space(dir).map(Reply::Space),
+            Self::Space { dir, commits } => space(dir, commits),
             Self::SyncAll { files, unwritten_max } => Ok(Reply::Synced(sync_all(&files, unwritten_max))),
             Self::ReadSmall { dir, path, most } => {
                 read_small(dir, &path, most).map(|(raw, read)| Reply::Small(raw, read))
@@ -149,6 +152,7 @@ impl Reply {
             Self::Small(raw, read) => Outcome::Small(raw, read),
             Self::Names(names) => Outcome::Names(names),
             Self::Space(space) => Outcome::Space(space),
+            Self::LateSpace(space) => Outcome::LateSpace(space),
             Self::Mapped(Some(map)) => Outcome::Mapped(Mapping::mapped(map)),
             Self::Mapped(None) => Outcome::Mapped(Mapping::owned(Box::default())),
         }

@@ -133,7 +133,7 @@ fn job(op: &Op) -> Job {
         Op::ReadSmall { dir, path, most } => {
             Job::ReadSmall { dir: dir.raw(), path: path.clone(), most: *most }
         }
-        Op::Space { dir } => Job::Space { dir: dir.raw() },
+        Op::Space { dir, commits } => Job::Space { dir: dir.raw(), commits: *commits },
         Op::Lock { file } => Job::Lock { file: file.raw() },
         Op::Map { file, bytes } => Job::Map { file: file.raw(), bytes: *bytes },
         Op::Reflink { from, to, offset } => Job::Reflink { from: from.raw(), to: to.raw(), offset: *offset },

@@ -221,7 +221,7 @@ mod tests {
             run_on_cpu(0).expect("a first one");
             let wake = Arc::new(Wake::new().expect("a descriptor"));
             let mut helper = Helper::start("ringway-tried", 1, &wake).expect("a thread");
-            helper.hand(1, Job::Space { dir: -1 });
+            helper.hand(1, Job::Space { dir: -1, commits: false });
             helper.pass_on();
             while helper.take().is_empty() {
                 std::thread::yield_now();

@@ -10,9 +10,10 @@ use super::sys::check;
 
 /// Magic numbers of file systems whose pages belong to the file's own inode, and are protected when they are written:
 /// ext2 to ext4, XFS, btrfs and F2FS (linux/magic.h).
-const ON_DISK: [u32; 4] = [EXT4, XFS, 0x9123_683e, 0xf2f5_2010];
+const ON_DISK: [u32; 4] = [EXT4, XFS, BTRFS, 0xf2f5_2010];
 pub(super) const EXT4: u32 = 0xef53;
 pub(super) const XFS: u32 = 0x5846_5342;
+pub(super) const BTRFS: u32 = 0x9123_683e;
 const OVERLAY: u32 = 0x794c_7630;
 
 /// FS_IOC_FIEMAP and FIEMAP_FLAG_SYNC of linux/fs.h and linux/fiemap.h, which are not in libc.

@@ -30,6 +30,7 @@ mod registration;
 mod ring;
 mod send_file;
 mod setup;
+mod space;
 mod sync_all;
 mod sys;
 mod thread_ring;

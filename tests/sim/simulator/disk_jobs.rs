@@ -410,9 +410,10 @@ impl Run<'_> {
                 }
                 Ok(Outcome::Names(names))
             }
-            Request::Space { dir } => {
+            Request::Space { dir, commits } => {
                 let inode = self.node.inode(*dir)?;
-                Ok(Outcome::Space(self.disk().space(inode)))
+                let now = self.now;
+                Ok(self.disk().shown_space(inode, *commits, now))
             }
             Request::Resident { .. } | Request::Unwritten { .. } if !self.disk().options().cachestat => {
                 Err(Errno::NOT_SUPPORTED)

@@ -45,7 +45,7 @@ pub enum Request {
     RemoveDir { dir: i32, name: Path },
     MakeDir { dir: i32, name: Path },
     List { dir: i32, filter: Option<std::sync::Arc<dyn ringway::uring::NameFilter>> },
-    Space { dir: i32 },
+    Space { dir: i32, commits: bool },
     Lock { file: i32 },
     Resident { file: i32, offset: u64, bytes: u64 },
     Unwritten { file: i32 },
@@ -231,7 +231,9 @@ fn files(op: Op) -> Parts {
         }
         Op::Stat { file } => (OpKind::Stat, Request::Stat { file: file.raw() }, vec![file], None),
         Op::List { dir, filter } => (OpKind::List, Request::List { dir: dir.raw(), filter }, vec![dir], None),
-        Op::Space { dir } => (OpKind::Space, Request::Space { dir: dir.raw() }, vec![dir], None),
+        Op::Space { dir, commits } => {
+            (OpKind::Space, Request::Space { dir: dir.raw(), commits: *commits }, vec![dir], None)
+        }
         Op::Lock { file } => (OpKind::Lock, Request::Lock { file: file.raw() }, vec![file], None),
         Op::Resident { file, offset, bytes } => {
             (OpKind::Resident, Request::Resident { file: file.raw(), offset, bytes }, vec![file], None)

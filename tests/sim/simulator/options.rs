@@ -40,6 +40,8 @@ pub struct DiskOptions {
     pub rename_flags: bool,
     /// Whether an allocation needs free space for its whole range, also where the file has blocks, as on XFS.
     pub reserves_whole_ranges: bool,
+    /// Whether the free space shows writes and removals only after a commit, which comes every 30 s, as on btrfs.
+    pub shows_space_late: bool,
     /// Most hard links of one file.
     pub links_max: u32,
     /// Share of operations that complete at once.
@@ -124,6 +126,7 @@ impl Default for DiskOptions {
             reflink: false,
             rename_flags: true,
             reserves_whole_ranges: false,
+            shows_space_late: false,
             links_max: 1000,
             inline: Chance::percent(15),
             short: Chance::percent(2),

@@ -146,7 +146,7 @@ impl Node {
             | Request::Unwritten { file }
             | Request::SendFile { file, .. }
             | Request::Map { file, .. } => base(file).to_owned(),
-            Request::StatNames { dir, .. } | Request::List { dir, .. } | Request::Space { dir } => {
+            Request::StatNames { dir, .. } | Request::List { dir, .. } | Request::Space { dir, .. } => {
                 base(dir).to_owned()
             }
             Request::Listen { .. }

@@ -4,10 +4,11 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
+use crate::base::broken::{self, Broken};
 use crate::base::ids::Nanos;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::trash::ShardTrash;
-use crate::uring::{Dir, Errno, Grant, Reach, Reserve, Room, sleep};
+use crate::uring::{self, Dir, Errno, Grant, Reach, Reserve, Room, sleep};
 
 /// Number of checks for space that the trash has freed before a write is refused, and the pause before each.
 const TRASH_LOOKS: u32 = 10;
@@ -52,6 +53,20 @@ impl Space {
             None => Box::pin(self.grant_from_trash(reserve, need, reach)).await.map(Some),
             granted => Ok(granted),
         }
+    }
+
+    /// Returns whether so many bytes would fit after all that gives way to them. The question frees nothing.
+    pub async fn could_hold(&self, bytes: u64, reach: Reach) -> bool {
+        let Some(reserve) = self.reserve.get() else { return true };
+        let is_short =
+            |space: uring::Space| space.room(reach).bytes.saturating_add(self.yielding_bytes(reach)) < bytes;
+        broken::is(Broken::ToldSizeIgnored) || !reserve.space(is_short).await.is_some_and(is_short)
+    }
+
+    /// Returns the bytes of stored data that would give way to a write.
+    #[must_use]
+    pub fn yielding_bytes(&self, reach: Reach) -> u64 {
+        self.trash.yielding_bytes(reach)
     }
 
     async fn grant_from_trash<'a>(

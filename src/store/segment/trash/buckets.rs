@@ -94,7 +94,8 @@ impl Trash {
     pub(crate) async fn room_for_restore(&self, shard: ShardId, bucket: &str) -> Option<RestoreRoom> {
         let (number, path) =
             self.index().lock().bins.get(&shard).map(|bin| (bin.device, bin.beside.clone()))?;
-        let space = Dir::open_root(&path).await.ok()?.space().await.ok().filter(|space| space.total > 0)?;
+        let space =
+            Dir::open_root(&path).await.ok()?.true_space().await.ok().filter(|space| space.total > 0)?;
         let table = self.index().lock();
         let owner = Some((shard, bucket.into()));
         let yielding = table.unprotected(number);

@@ -234,6 +234,17 @@ impl ShardTrash {
         }
     }
 
+    /// Returns the bytes of the trash that would give way to a write.
+    pub(in crate::store::segment) fn yielding_bytes(&self, reach: Reach) -> u64 {
+        let Some((trash, shard)) = &self.trash else { return 0 };
+        let table = trash.index().lock();
+        let Some(number) = table.bins.get(shard).map(|bin| bin.device) else { return 0 };
+        match reach {
+            Reach::BeforeReserve => table.unprotected(number).bytes,
+            Reach::ToReserve | Reach::IntoReserve => table.devices.get(&number).map_or(0, |of| of.room.bytes),
+        }
+    }
+
     /// Asks the trash for the space of a write. Returns false if the trash has nothing that gives way to it.
     pub(in crate::store::segment) fn ask_trash_for(&self, bytes: u64, reach: Reach) -> bool {
         let Some((trash, shard)) = &self.trash else { return false };

@@ -37,7 +37,12 @@ impl Trash {
                 continue;
             };
             let mut lack = Lack::default();
-            let look = async || Dir::open_root(&path).await?.space().await;
+            let look = async || {
+                let dir = Dir::open_root(&path).await?;
+                let shown = dir.space().await?;
+                let is_decisive = lacks_space || part.is_some() || self.would_drop(number, shown);
+                if is_decisive { dir.true_space().await } else { Ok(shown) }
+            };
             let space = if bytes > 0 || lacks_space { Some(look().await) } else { None };
             is_short |= matches!(space, Some(Err(errno)) if errno.is_shortage());
             if let Some(Ok(space)) = space {
@@ -145,6 +150,14 @@ impl Trash {
         self.index().lock().devices.keys().copied().collect()
     }
 
+    /// Returns whether files would go for lack of space, if a file system had these figures.
+    fn would_drop(&self, number: u64, space: Space) -> bool {
+        let table = self.index().lock();
+        let lack = lack_of(space, table.rules.free_percent, 0, None);
+        lack.for_writes != Room::default()
+            || (lack.for_share != Room::default() && table.unprotected(number).inodes > 0)
+    }
+
     async fn shrink_device(&self, number: u64, mut lack: Lack) {
         let is_needed = lack.is_some();
         loop {
@@ -205,6 +218,8 @@ impl Trash {
             stream::iter(files).map(remove).buffer_unordered(STORE_OPERATIONS_MAX).collect().await;
         if flush {
             folder.sync().await?;
+            // The writes that wait for this space see it only after a commit on btrfs.
+            let _the_next_look_tries_again = folder.true_space().await;
         }
         removed.into_iter().collect()
     }

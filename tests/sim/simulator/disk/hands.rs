@@ -203,5 +203,6 @@ impl Disk {
         let inode = self.absolute(path.as_bytes()).unwrap_or_else(|errno| panic!("{path}: {errno}"));
         let device = self.meta(inode).device;
         self.capacity.insert(device, bytes);
+        self.committed.remove(&device);
     }
 }

@@ -156,6 +156,7 @@ impl Disk {
             self.meta_mut(inode).links += 1;
         }
         self.used.clear();
+        self.committed.clear();
         for meta in self.inodes.values_mut() {
             meta.durable_links = meta.links;
             if let Body::File(content) = &meta.body {

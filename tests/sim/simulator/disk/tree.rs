@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringway::status::UnixNanos;
-use ringway::uring::{Errno, FileKind, Name, Space, Stat};
+use ringway::uring::{Errno, FileKind, Name, Outcome, Space, Stat};
 
 use super::super::options::DiskOptions;
 use super::super::rng::Rng;
@@ -19,6 +19,8 @@ pub const NAME_BYTES_MAX: usize = 255;
 const PATH_BYTES_MAX: usize = 4096;
 /// Resolution of file time stamps in nanoseconds. Two changes within one tick get the same stamp.
 const STAMP: u64 = 4_000_000;
+/// Interval between the commits of a file system that shows its space late, in nanoseconds.
+const COMMIT_INTERVAL: u64 = 30_000_000_000;
 
 /// Kind and content of an inode.
 #[derive(Clone, Debug)]
@@ -71,6 +73,8 @@ pub struct Disk {
     pub(super) next_change: ChangeId,
     pub(super) used: BTreeMap<u64, u64>,
     pub(super) capacity: BTreeMap<u64, u64>,
+    /// Time of the last commit of each file system, and its free bytes then.
+    pub(super) committed: BTreeMap<u64, (UnixNanos, u64)>,
     /// Number of power cuts so far. The devices get new numbers at each start.
     pub(super) starts: u64,
     pub options: DiskOptions,
@@ -98,6 +102,7 @@ impl Disk {
             next_change: 1,
             used: BTreeMap::new(),
             capacity: BTreeMap::from([(1, options.capacity)]),
+            committed: BTreeMap::new(),
             starts: 0,
             options: options.clone(),
         };
@@ -205,6 +210,20 @@ impl Disk {
         let device = self.meta(inode).device;
         let total = self.capacity.get(&device).copied().unwrap_or_default();
         Space { total, available: self.available(device), inodes: 0, free_inodes: 0 }
+    }
+
+    /// Returns the space that an inode's file system tells a program, which may ask for a commit first.
+    pub fn shown_space(&mut self, inode: Inode, commits: bool, now: UnixNanos) -> Outcome {
+        let space = self.space(inode);
+        if !self.options.shows_space_late {
+            return Outcome::Space(space);
+        }
+        let device = self.meta(inode).device;
+        let last = self.committed.entry(device).or_insert((now, space.available));
+        if commits || now.0.abs_diff(last.0.0) >= COMMIT_INTERVAL {
+            *last = (now, space.available);
+        }
+        if commits { Outcome::Space(space) } else { Outcome::LateSpace(Space { available: last.1, ..space }) }
     }
 
     /// Resolves a path beneath a directory.
