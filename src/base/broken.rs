@@ -205,6 +205,20 @@ pub enum Broken {
     ReleasedInDoubt,
     /// A node removes the source of a rename before the renamed file has landed.
     ObjectSourceDropped,
+    /// A kept version lands as any other object does, by a hash or a copy of its source.
+    VersionsCopied,
+    /// Each kept version stays in the file of its own key, although another file has the same content.
+    VersionsUnshared,
+    /// A kept version becomes a name of whatever file has the name of its source.
+    LinkUnchecked,
+    /// A link gets its final name without an intent in the inventory.
+    LinkWithoutIntent,
+    /// A link is recorded without a flush of its folder.
+    LinkUnsynced,
+    /// Kept versions are fetched while live files wait.
+    VersionsFetchedFirst,
+    /// A node announces the kept versions that it lacks as held.
+    VersionsAnnounced,
     /// A snapshot from the leader replaces a log whose puts have not landed.
     SnapshotDropsPuts,
     /// A draft is confirmed without a flush of its content.

@@ -142,8 +142,8 @@ fn group<M: Machine>(id: GroupId, group: &Group<M>) -> GroupStatus {
 fn shard_status(shard: &Shard) -> ShardStatus {
     let at = shard.watermarks();
     let machine = shard.group().machine();
-    let segments = machine.borrow().len() as u64;
-    let bytes = machine.borrow().bytes_total();
+    let segments = machine.borrow().live_len() as u64;
+    let bytes = machine.borrow().live_bytes();
     let sessions = machine.borrow().sessions().count() as u64;
     let now = Core::current().now();
     let transfers = shard.replication.transfers(UNAVAILABLE_SHOWN_MAX);

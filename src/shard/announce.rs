@@ -5,7 +5,7 @@
 //! moment.
 
 use super::parts::Shard;
-use crate::base::ids::{Nanos, NodeId};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::base::wire::{Announce, Body, Class, Purpose};
 use crate::net::transfer::{Announced, Driver};
 use crate::net::transport::Stream;
@@ -45,12 +45,15 @@ impl Shard {
             if told.load & LOAD_IMPATIENT != 0 {
                 self.replication.end_gathering(told.applied.max(told.held_to));
             }
+            let mut exceptions = told.exceptions;
+            let lacked = exceptions.pop_if(|last| *last & Announced::LACKED_VERSION != 0);
             let announced = Announced {
                 incarnation: told.incarnation,
                 installed: told.installed,
                 applied: told.applied,
                 held_to: told.held_to,
-                exceptions: told.exceptions,
+                exceptions,
+                first_lacked_version: lacked.map(|index| LogIndex(index & !Announced::LACKED_VERSION)),
                 load: told.load & !(LOAD_FULL | LOAD_IMPATIENT),
                 is_full: told.load & LOAD_FULL != 0,
             };

@@ -151,7 +151,7 @@ impl Shard {
     pub fn growing_since(&self, index: LogIndex) -> Vec<String> {
         let state = self.replica.manifest();
         let later = state.entries(Some(SegmentId { index, ordinal: u32::MAX }));
-        let sealed = later.filter(|entry| entry.label(TAIL_LABEL).is_some());
+        let sealed = later.filter(|entry| entry.label(TAIL_LABEL).is_some() && !entry.id.is_kept());
         let sealed = sealed.map(|entry| entry.path().as_str().to_owned());
         let paths: BTreeSet<String> =
             self.tails.status().tails.into_iter().map(|tail| tail.path).chain(sealed).collect();

@@ -21,6 +21,7 @@ impl Shard {
             Applied::Command { index, effect, state } => {
                 self.replication.await_listed(state);
                 self.buckets.note(&effect.changes, state);
+                self.replication.bar_from_trash(&effect.changes, state);
                 self.entry_applied(index, &effect);
                 self.buckets.note_applied(index);
                 self.uploads.note(&effect.changes, state);
@@ -124,7 +125,7 @@ impl Shard {
         for version in &effect.changes.kept {
             if !self.replica.store.is_held(version.id, version.root) {
                 self.replication.note_missing(version);
-                self.readers.obtain_added(version, self.replication.work_of_applied());
+                self.replication.obtain(version, self.replication.work_of_applied());
             }
         }
         self.replication.note_applied(index);

@@ -369,6 +369,12 @@ impl SegmentId {
     /// Greatest id.
     pub const MAX: Self = Self { index: LogIndex(u64::MAX), ordinal: u32::MAX };
 
+    /// Returns whether this is the id of a bucket's kept version. No operation of a batch has such an ordinal.
+    #[must_use]
+    pub fn is_kept(self) -> bool {
+        self.ordinal as usize >= crate::base::limits::BATCH_OPERATIONS_MAX
+    }
+
     /// Parses the output of `Display`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {

@@ -132,6 +132,8 @@ kinds! {
     FileBlocked = "file_blocked" Degraded after 3,
     /// A file on this node is damaged, and not repaired yet.
     FileDamaged = "file_damaged" Degraded after 3,
+    /// Old versions of a bucket's keys are not on this node, and are not on their way. No live file is concerned.
+    VersionMissing = "version_missing" Notice after 3,
     /// The disk is full up to its reserve, or a file does not fit. The node stores no new objects, takes no appends,
     /// and fetching pauses.
     DiskFull = "disk_full" Degraded after 0,

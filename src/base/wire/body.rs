@@ -353,6 +353,7 @@ bodies! {
         held_to: LogIndex,
         /// Indexes at or below `held_to` with a segment that the node cannot serve at this moment.
         /// From level 9 on, the first two are the ends of a range if the second one has its highest bit set.
+        /// From level 20 on, a last one with its second highest bit set is the first index with a missing kept version.
         exceptions: Vec<u64>,
     }
 

@@ -237,6 +237,7 @@ impl Serving<'_> {
             return refuse(Refusal::Busy).await;
         }
         let mut permit = ServePermit { places, place: Some(places.take()), pace };
+        let fetch = &Fetch { segment: holdings.segment_for(fetch), ..fetch.clone() };
         let mut open = match holdings.open(fetch.segment, fetch.root).await {
             Ok(open) => open,
             Err(code) => return refuse(code).await,
@@ -307,6 +308,17 @@ async fn send_list(sender: &StreamSender, request: u32, chunks: &VerifiedChunks)
 }
 
 impl Holdings {
+    /// Returns the segment that serves a request. A request for no content asks about the very segment.
+    fn segment_for(&self, fetch: &Fetch) -> SegmentId {
+        let other = match self {
+            Self::Store(store) if fetch.want_list || fetch.chunk_count > 0 => {
+                store.inventory.stand_in_for(fetch.segment, fetch.root)
+            }
+            Self::Store(_) | Self::Directory(_) => None,
+        };
+        other.unwrap_or(fetch.segment)
+    }
+
     /// Returns whether a request is for the whole of a small segment that is here.
     fn is_small(&self, fetch: &Fetch) -> bool {
         let bytes = || match self {

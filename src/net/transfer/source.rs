@@ -24,6 +24,8 @@ pub struct Announced {
     pub held_to: LogIndex,
     /// Log indexes at or below `held_to` with a segment that the node cannot serve now.
     pub exceptions: Vec<u64>,
+    /// First log index with a kept version that the node lacks. The fields above tell nothing of such versions.
+    pub first_lacked_version: Option<LogIndex>,
     /// Number of segments that the node is serving to all peers.
     pub load: u32,
     /// Whether the node takes no new data, because its disk is full.
@@ -71,7 +73,8 @@ impl Sources {
             source.aside.forget();
         }
         let before = source.announced.take().unwrap_or_default();
-        let is_other = (before.held_to, &before.exceptions) != (announced.held_to, &announced.exceptions);
+        let is_other = (before.held_to, &before.exceptions) != (announced.held_to, &announced.exceptions)
+            || before.first_lacked_version != announced.first_lacked_version;
         source.announced = Some(announced);
         is_other.then_some(before)
     }
@@ -259,13 +262,23 @@ impl Source {
 impl Announced {
     /// Mark of the second of the `exceptions`: the first two stand for all indexes from one to the other.
     pub const RANGE_END: u64 = 1 << 63;
+    /// Mark of the last of the exceptions in a frame, which is the `first_lacked_version`.
+    pub const LACKED_VERSION: u64 = 1 << 62;
 
     /// Whether the node announced that it can serve the segment.
     #[must_use]
     pub fn holds(&self, id: SegmentId) -> bool {
         let is_in_range = matches!(self.exceptions[..], [first, last, ..]
             if last >= Self::RANGE_END && (first..=last - Self::RANGE_END).contains(&id.index.0));
-        id.index <= self.held_to && !is_in_range && !self.exceptions.contains(&id.index.0)
+        let may_lack = id.is_kept() && self.first_lacked_version.is_some_and(|first| first <= id.index);
+        id.index <= self.held_to && !is_in_range && !may_lack && !self.exceptions.contains(&id.index.0)
+    }
+
+    /// Returns the highest index up to which the node has installed the kept versions too.
+    #[must_use]
+    pub fn installed_with_past(&self) -> LogIndex {
+        self.first_lacked_version
+            .map_or(self.installed, |first| self.installed.min(LogIndex(first.0.saturating_sub(1))))
     }
 }
 

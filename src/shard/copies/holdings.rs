@@ -133,9 +133,10 @@ impl Copies {
             None => self.replica.group().read_barrier(ROUND_TRIP).await.ok()?,
         };
         self.replication.end_gathering(index);
+        self.replication.hurry_links();
         let has_arrived = || {
-            (self.replication.watermarks().installed >= index && !self.replication.lacks_renamed(index))
-                .then_some(())
+            let is_coming = self.replication.lacks_renamed(index) || self.replication.is_linking_to(index);
+            (self.replication.watermarks().installed >= index && !is_coming).then_some(())
         };
         let _either = timeout(ARRIVAL, self.replica.changed.until(has_arrived)).await;
         if question.looks {

@@ -254,6 +254,7 @@ impl EventLog {
     /// one.
     pub fn change_here(&mut self, entry: &Entry, what: Local) {
         let is_news = match &what {
+            _ if entry.id.is_kept() => false,
             Local::Landed | Local::Lost(_) => true,
             // A start does not read a file, so it cannot tell whether damage is repaired.
             Local::Held => !self.told.has(entry.id) && !self.damaged.contains(&entry.id),

@@ -39,7 +39,7 @@ impl Readers {
         let mut listed = state.entries(None).map(|entry| entry.id).peekable();
         for entry in previous.entries(None) {
             while listed.next_if(|id| *id < entry.id).is_some() {}
-            if listed.peek() != Some(&entry.id) && entry.of_upload().is_none() {
+            if listed.peek() != Some(&entry.id) && entry.of_upload().is_none() && !entry.id.is_kept() {
                 readers.removed(entry, until, self.replica.store.is_held(entry.id, entry.root), now);
             }
         }

@@ -91,7 +91,9 @@ impl Readers {
     /// Keeps the entries that a snapshot removes.
     pub(super) fn keep_replaced_for_listings(&self, previous: &State, state: &State) {
         if self.listings.borrow().iter().any(|listing| listing.index.strong_count() > 0) {
-            let removed = previous.entries(None).filter(|entry| state.entry(&entry.id).is_none());
+            let removed = previous
+                .entries(None)
+                .filter(|entry| !entry.id.is_kept() && state.entry(&entry.id).is_none());
             removed.for_each(|entry| self.keep_for_listings(entry));
         }
     }

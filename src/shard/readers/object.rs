@@ -10,7 +10,7 @@ use futures_util::future::{Either, select};
 use super::file_read::{ChunkPart, FileRead};
 use super::state::Readers;
 use crate::base::digest::{VerifiedChunks, chunk_offset};
-use crate::base::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId, SegmentId};
 use crate::base::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::shard::replica::segment_want;
 use crate::state::manifest::Entry;
@@ -199,6 +199,8 @@ impl Readers {
         let now = Core::current().now();
         let may_come = self.lists(version)
             || self.replication.is_being_rescued(version.want.id)
+            // The content of a removed key comes as that of its kept version.
+            || self.replication.object_awaiting(version.want.root).is_some_and(SegmentId::is_kept)
             || (is_read && self.is_kept_elsewhere(version.want.id));
         let why = if self.replica.is_stopped() {
             return Err(Unread::Stopped);

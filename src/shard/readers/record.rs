@@ -96,7 +96,7 @@ impl Readers {
                 Some(index) => state
                     .entries(None)
                     .take_while(|entry| entry.id.index <= index)
-                    .all(|entry| self.replica.store.is_held(entry.id, entry.root)),
+                    .all(|entry| entry.id.is_kept() || self.replica.store.is_held(entry.id, entry.root)),
                 None => readers.count() == 0,
             }
         };

@@ -108,7 +108,7 @@ impl Readers {
     pub fn version_entry(&self, index: LogIndex, id: SegmentId) -> Option<Rc<Entry>> {
         let state = self.replica.manifest();
         let readers = self.versions.borrow();
-        let listed = state.entry(&id).filter(|entry| entry.id.index <= index);
+        let listed = state.entry(&id).filter(|entry| entry.id.index <= index && !id.is_kept());
         listed.or_else(|| readers.entry(id, index)).cloned()
     }
 
@@ -117,7 +117,7 @@ impl Readers {
     pub fn version_path(&self, index: LogIndex, path: &str) -> Option<Rc<Entry>> {
         let state = self.replica.manifest();
         let readers = self.versions.borrow();
-        let listed = state.by_path(path).filter(|entry| entry.id.index <= index);
+        let listed = state.by_path(path).filter(|entry| entry.id.index <= index && !entry.id.is_kept());
         listed.or_else(|| readers.at_path(path, index)).cloned()
     }
 }

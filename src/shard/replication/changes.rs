@@ -49,6 +49,9 @@ impl Replication {
     /// Notes that a segment is no longer missing or damaged.
     pub(crate) fn settle(&self, id: SegmentId) {
         self.installed.borrow_mut().settled(id);
+        if id.is_kept() {
+            self.end_version_fetch(id);
+        }
     }
 
     /// Notes that all changes of the entry at this index are noted.
@@ -87,6 +90,7 @@ impl Replication {
     /// manifest removes it now, and the store may not know of it yet.
     pub(super) fn is_arriving(&self, id: SegmentId) -> bool {
         self.in_round.borrow().contains(&id)
+            || self.linking_now.borrow().contains(&id)
             || self.awaited.borrow().active.contains(&id)
             || self.pinning.borrow().contains(&id)
     }

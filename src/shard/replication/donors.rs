@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::awaited::Content;
+use super::past::logged_id;
 use super::state::Replication;
 use crate::base::ids::{Digest, LogIndex, SegmentId};
 use crate::base::limits::INLINE_FILE_BYTES_MAX;
@@ -118,6 +119,7 @@ impl Replication {
         if entry.is_hidden() {
             self.hidden_landed.notify();
         }
+        self.share_with_versions(entry);
         self.offer_content(entry.id);
     }
 
@@ -191,7 +193,7 @@ impl Replication {
         } else if is_displaced || entry.is_object() {
             self.replica.store.removal.disown(entry.id);
         }
-        if is_renamed || entry.is_interim() {
+        if is_renamed || (entry.is_interim() && !entry.id.is_kept()) {
             self.replica.store.trash.skip_trash(entry.id, true);
         }
         let mut awaited = self.awaited.borrow_mut();
@@ -201,11 +203,14 @@ impl Replication {
             donors.into_iter().for_each(|donor| self.replica.store.trash.skip_trash(donor, false));
         }
         let Some(content) = awaited.add_donor(entry.id, entry.root) else { return };
-        if !entry.is_hidden() {
+        if !entry.is_hidden() && !entry.id.is_kept() {
             content.former = content.former.into_iter().chain([entry.id]).min();
         }
-        if entry.bytes <= INLINE_FILE_BYTES_MAX {
-            content.logged.insert(entry.id);
+        // A version that waits for a link on a full disk must not keep the log from its key's entry on.
+        let is_linked = (entry.id.is_kept() || content.objects.last().is_some_and(|last| last.is_kept()))
+            && self.replica.store.inventory.verified_identity(entry.id, entry.root).is_some();
+        if entry.bytes <= INLINE_FILE_BYTES_MAX && !is_linked {
+            content.logged.insert(logged_id(entry));
             awaited.offer(entry.root);
             drop(awaited);
             self.begin_objects();

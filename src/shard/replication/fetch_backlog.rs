@@ -12,6 +12,9 @@ use crate::uring::Core;
 impl Replication {
     /// Lands a segment from the log or from local content, or fetches it as soon as the fetch plan has space for it.
     pub(crate) fn fetch(&self, entry: &Entry, work: Work) {
+        if self.land_by_link(entry) {
+            return;
+        }
         // A snapshot may have replaced the entry of a file that is landing from the log just now.
         if !self.land_from_log(entry) && !self.inline.borrow().contains(&entry.id) && !self.land_object(entry)
         {
@@ -21,14 +24,16 @@ impl Replication {
 
     /// Fetches a segment as soon as the fetch plan has space for it.
     pub(super) fn fetch_from_others(&self, entry: &Entry, work: Work) {
-        if !self.plan(entry, work) {
+        if entry.id.is_kept() {
+            self.fetch_version(entry.id);
+        } else if !self.plan(entry, work) {
             let first = self.left_out.get().map_or(entry.id, |first| first.min(entry.id));
             self.left_out.set(Some(first));
         }
     }
 
     /// Adds a segment to the fetch plan. Returns false if the plan has no space for it.
-    fn plan(&self, entry: &Entry, work: Work) -> bool {
+    pub(super) fn plan(&self, entry: &Entry, work: Work) -> bool {
         let Some(driver) = self.driver() else { return true };
         if entry.origin == self.replica.node {
             self.replica.store.lander.expect_engine_file(entry.id);
@@ -47,6 +52,11 @@ impl Replication {
     /// Adds the segments that did not fit the fetch plan, beginning with the first of them. So each missing segment is
     /// visited a few times, however many there are, and not once for every landing.
     pub(super) fn refill(&self) {
+        self.refill_live();
+        self.plan_versions();
+    }
+
+    fn refill_live(&self) {
         let Some(driver) = self.driver() else { return };
         if !driver.take_overflow() {
             return;
@@ -54,7 +64,7 @@ impl Replication {
         let Some(from) = self.left_out.take() else { return };
         let state = self.replica.manifest();
         let rest = state.entry(&from).into_iter().chain(state.entries(Some(from)));
-        for entry in rest {
+        for entry in rest.filter(|entry| !entry.id.is_kept()) {
             if !self.replica.store.is_held(entry.id, entry.root) && !self.plan(entry, Work::CatchUp) {
                 return self.left_out.set(Some(entry.id));
             }

@@ -11,7 +11,7 @@ use crate::state::manifest::Entry;
 use crate::uring::{Notify, timeout};
 
 /// Longest wait of a landing for others.
-const GATHER_MAX: Nanos = Nanos::from_millis(50);
+pub(super) const GATHER_MAX: Nanos = Nanos::from_millis(50);
 /// Time that a stop or a look-up gives a gathered object to land.
 const LANDED_WITHIN: Nanos = Nanos::from_millis(500);
 
@@ -89,11 +89,13 @@ impl Replication {
         }
         let newest = self.gathering.newest.get();
         let _impatience = self.hurry_here();
+        self.hurry_links();
         let has_landed = || {
             let awaited = self.awaited.borrow();
             let inline = self.inline.borrow();
-            let queued =
-                awaited.applied.iter().chain(&awaited.active).copied().chain(inline.fresh_after(None));
+            let links = self.linking.queue.borrow();
+            let rounds = inline.fresh_after(None).chain(links.fresh_after(None));
+            let queued = awaited.applied.iter().chain(&awaited.active).copied().chain(rounds);
             let mut waiting = queued.filter(|id| self.lacks(*id)).chain(self.first_to_rescue());
             waiting.all(|id| id.index > newest).then_some(())
         };

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::past::logged_id;
 use super::state::Replication;
 use crate::base::config::Work;
 use crate::base::digest::{Kernel, TreeHasher};
@@ -30,7 +31,8 @@ type Found = (Rc<Entry>, Want, Buffer);
 impl Replication {
     /// Returns whether the log of this node has the content of a segment.
     pub(crate) fn is_inline(&self, entry: &Entry) -> bool {
-        (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes) && self.replica.group().has_files(entry.id.index)
+        (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)
+            && self.replica.group().has_files(logged_id(entry).index)
     }
 
     /// Returns whether other replicas may have got the content of a segment from their logs.
@@ -53,7 +55,7 @@ impl Replication {
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
     pub(super) fn land_from_log(&self, entry: &Entry) -> bool {
         if self.is_inline(entry) {
-            let index = entry.id.index;
+            let index = logged_id(entry).index;
             self.inline_memory.borrow_mut().keep(index, || self.replica.group().cached_command(index));
         } else if !(entry.bytes == 0 && entry.is_object() && self.installed().lacks_by_entry(entry.id)) {
             // A walk may find a million empty objects. In this queue, they would hold up all puts.
@@ -150,6 +152,11 @@ impl Replication {
                 self.inline.borrow_mut().remove(*id);
                 continue;
             };
+            // The key of a version may have landed since the version was queued.
+            if id.is_kept() && self.land_by_link(&entry) {
+                self.inline.borrow_mut().remove(*id);
+                continue;
+            }
             if self.is_left_to_fetch(*id) {
                 self.inline.borrow_mut().fail(*id, Core::current().now());
                 continue;
@@ -158,19 +165,20 @@ impl Replication {
                 found.push((entry, want, Buffer::from_bytes(&[])));
                 continue;
             }
-            if last.as_ref().is_none_or(|(index, _)| *index != id.index) {
-                let mut command = self.inline_memory.borrow().get(id.index);
+            let logged = logged_id(&entry);
+            if last.as_ref().is_none_or(|(index, _)| *index != logged.index) {
+                let mut command = self.inline_memory.borrow().get(logged.index);
                 if command.is_none() {
-                    command = self.replica.group().command_with_files(id.index).await;
+                    command = self.replica.group().command_with_files(logged.index).await;
                 }
-                last = command.map(|command| (id.index, contents_in(&command)));
+                last = command.map(|command| (logged.index, contents_in(&command)));
             }
-            let file = last.as_mut().and_then(|(_, files)| files.remove(&id.ordinal));
+            let file = last.as_mut().and_then(|(_, files)| files.remove(&logged.ordinal));
             match file {
                 Some(content) => {
                     if entry.is_object() && self.lacks(*id) {
                         // This entry keeps the content now. Equal puts would otherwise keep each other's for ever.
-                        self.awaited.borrow_mut().keep_in_log(*id, entry.root);
+                        self.awaited.borrow_mut().keep_in_log(logged, entry.root);
                     }
                     found.push((entry, want, content));
                 }
@@ -294,7 +302,9 @@ impl Replication {
     /// Returns whether the content of a segment may be here although the inventory has no record of it yet.
     pub(crate) fn is_near(&self, entry: &Entry) -> bool {
         let is_pinning = self.pinning.borrow().contains(&entry.id) && !self.has_other_content(entry.id);
-        is_pinning || self.inline.borrow().contains(&entry.id) || self.may_have_source(entry)
+        let is_queued =
+            self.inline.borrow().contains(&entry.id) || self.linking.queue.borrow().contains(&entry.id);
+        is_pinning || is_queued || self.may_have_source(entry)
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `inline`, `inline_queue`, `inline_memory` | land small files from the log |
 //! | `before_snapshot`, `stopped_log` | save those files before their log is dropped |
 //! | `awaited`, `donors`, `objects` | land objects from content that this node has under other names |
+//! | `links`, `past` | land the kept versions of buckets as links to those files, or fetch them after the live files |
 //! | `await_streams`, `gather` | delay the fetch of an object for its stream, and its landing for other landings |
 //! | `sweep_drafts`, `rescue` | remove drafts; keep the versions that are removed before they land |
 //! | `delete_files`, `removals`, `trash_notes` | decide which files may go, and remove them |
@@ -29,8 +30,10 @@ mod gather;
 mod inline;
 mod inline_memory;
 mod inline_queue;
+mod links;
 mod objects;
 mod owner;
+mod past;
 mod readiness;
 mod reconcile;
 mod removals;

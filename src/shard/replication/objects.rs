@@ -106,15 +106,17 @@ impl Replication {
             let entry = self.replica.manifest().entry(&id).cloned();
             let entry = entry.filter(|entry| !self.replica.store.is_held(id, entry.root));
             let Some((want, entry)) = entry.as_deref().and_then(segment_want).zip(entry) else { continue };
-            if !awaited.borrow_mut().active.insert(id) {
+            if self.land_by_link(&entry) || !awaited.borrow_mut().active.insert(id) {
                 continue;
             }
             let offers = || awaited.borrow().contents.get(&want.root).map(|content| content.offers);
             let before = offers();
-            let done = Box::pin(self.land_from_here(&driver, &want)).await;
+            let done = Box::pin(self.land_from_here(&driver, &entry, &want)).await;
             awaited.borrow_mut().active.remove(&id);
             match done {
-                Ok(None) if offers() != before => drop(awaited.borrow_mut().due.insert(id)),
+                Ok(None) if offers() != before || self.may_link(&entry) => {
+                    drop(awaited.borrow_mut().due.insert(id))
+                }
                 done => self.object_ended(&driver, &entry, done),
             }
             self.replica.changed.notify();
@@ -124,9 +126,21 @@ impl Replication {
     }
 
     /// Returns `None` if this node does not have the content.
-    async fn land_from_here(&self, driver: &Driver, want: &Want) -> Result<Option<Fetched>, Failure> {
+    async fn land_from_here(
+        &self,
+        driver: &Driver,
+        entry: &Entry,
+        want: &Want,
+    ) -> Result<Option<Fetched>, Failure> {
         let awaited = &self.awaited;
         self.prefer_stream(want).await;
+        if let Some(kept) = entry.kept() {
+            // A key that is landing just now leaves a file that takes a link.
+            self.replica
+                .changed
+                .until(|| (!awaited.borrow().active.contains(&kept.born)).then_some(()))
+                .await;
+        }
         if !self.replica.store.drafts.has_draft(want.root)
             && !self.replica.store.inventory.may_have_content(want.root)
         {
@@ -136,6 +150,9 @@ impl Replication {
                 self.replica.changed.until(is_pinned).await;
                 self.replica.store.staging.inherit_staged(donor, want).await;
             }
+        }
+        if self.may_link(entry) {
+            return Ok(None);
         }
         let gathered = async {
             self.gather(want.id).await;

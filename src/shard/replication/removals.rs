@@ -7,6 +7,7 @@
 use std::rc::Rc;
 
 use super::state::{Removal, Replication, ReplicationEvent};
+use super::trash_notes::is_of_bucket;
 use crate::base::broken::{self, Broken};
 use crate::base::buckets::{BUCKET_RECORDS, bucket_of, is_bucket_state};
 use crate::base::ids::{Nanos, SegmentId};
@@ -52,7 +53,11 @@ impl Replication {
                 if is_bucket_state(entry.path().as_str()) {
                     self.replica.store.trash.skip_trash(entry.id, true);
                 }
-                self.expect_in_trash(&entry, TrashCause::Deleted, self.past_ahead_of_log(&entry));
+                if is_of_bucket(&self.replica.manifest(), &entry) {
+                    self.replica.store.trash.bar(entry.id);
+                } else {
+                    self.expect_in_trash(&entry, TrashCause::Deleted, self.past_ahead_of_log(&entry));
+                }
                 self.remove_file(entry.id);
             }
             yield_now().await;

@@ -37,6 +37,7 @@ impl Replication {
     pub(super) fn rescue(&self, entry: &Rc<Entry>, cause: TrashCause, past: Past) {
         let store = &self.replica.store;
         if !entry.is_object()
+            || entry.id.is_kept()
             || store.inventory.root_of(entry.id).is_some()
             || broken::is(Broken::UnlandedVersionDropped)
         {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::state::{Replication, ReplicationEvent};
+use super::trash_notes::may_be_of_bucket;
 use crate::base::ids::{LogIndex, NodeId, SegmentId};
 use crate::net::transfer::{Driver, Failure, Fetcher};
 use crate::net::transport::Peer;
@@ -34,6 +35,10 @@ impl Replication {
         self.replica.store.permissions.find_plain_objects_by(move |path| {
             let is_plain = |entry: &Rc<Entry>| entry.is_object() && entry.label(ATTRIBUTES_LABEL).is_none();
             manifest.upgrade().is_some_and(|state| state.borrow().by_path(path).is_some_and(is_plain))
+        });
+        let manifest = Rc::downgrade(&group.machine());
+        self.replica.store.trash.find_buckets_by(move |path| {
+            manifest.upgrade().is_some_and(|state| may_be_of_bucket(&state.borrow(), path))
         });
         self.explain_custody(group);
         self.await_listed(&group.state());
@@ -81,6 +86,7 @@ impl Replication {
         self.replica.spawn(Priority::Urgent, Rc::clone(self).catch_up());
         self.replica.spawn_to_end(Priority::Bulk, driver.run());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).link_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).derive_forever());
         let this = Rc::downgrade(self);
         self.replica
@@ -99,6 +105,7 @@ impl Replication {
         self.driver().into_iter().for_each(|driver| driver.stop());
         self.replica.changed.notify();
         self.inline_due.notify();
+        self.linking.due.notify();
         self.replica.store.drafts.drafts_changed().notify();
         self.problems.clear();
         self.removals.wake.notify();

@@ -9,6 +9,8 @@ use super::awaited::Awaited;
 use super::gather::Gathering;
 use super::inline_memory::InlineMemory;
 use super::inline_queue::InlineQueue;
+use super::links::Linking;
+use super::past::PastFetches;
 use super::rescue::Rescue;
 use super::watermark::Installed;
 use crate::base::config::Spread;
@@ -60,6 +62,10 @@ pub struct Replication {
     /// Missing objects. The store asks this table too.
     pub(super) awaited: Rc<RefCell<Awaited>>,
     pub(super) gathering: Gathering,
+    pub(super) linking: Linking,
+    /// Segments that get their links just now.
+    pub(super) linking_now: RefCell<BTreeSet<SegmentId>>,
+    pub(super) past: RefCell<PastFetches>,
     /// Objects that are not fetched because their streams may still arrive, with the beginning of that wait.
     pub(super) streaming: RefCell<BTreeMap<SegmentId, Nanos>>,
     /// Removed objects that are yet to get a pin from a draft or from the log.
@@ -200,6 +206,9 @@ impl Replication {
             inline_memory: RefCell::default(),
             awaited,
             gathering: Gathering::default(),
+            linking: Linking::default(),
+            linking_now: RefCell::default(),
+            past: RefCell::default(),
             streaming: RefCell::default(),
             rescues: RefCell::default(),
             unswept: RefCell::default(),

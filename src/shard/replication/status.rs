@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::state::Replication;
 use super::watermark::Watermarks;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::base::limits::ANNOUNCE_EXCEPTIONS_MAX;
 use crate::base::stats::TransferStats;
@@ -56,10 +57,11 @@ impl Replication {
                 transfers.in_flight = plan.in_flight() as u64;
                 transfers.in_flight_behind = plan.in_flight_behind() as u64;
                 transfers.queued = (plan.len() - plan.in_flight()) as u64;
-                transfers.unavailable = plan.unavailable().take(shown).collect();
-                transfers.unavailable_count = plan.unavailable().count() as u64;
-                transfers.unavailable_since = plan.unavailable().map(|lost| lost.since).min();
-                let by_walk = plan.unavailable().filter(|lost| installed.lacks_by_walk(lost.id));
+                let unavailable = || plan.unavailable().filter(|lost| !lost.id.is_kept());
+                transfers.unavailable = unavailable().take(shown).collect();
+                transfers.unavailable_count = unavailable().count() as u64;
+                transfers.unavailable_since = unavailable().map(|lost| lost.since).min();
+                let by_walk = unavailable().filter(|lost| installed.lacks_by_walk(lost.id));
                 transfers.catching_up = (lag.by_walk, by_walk.count() as u64);
                 transfers.paused = plan.waits_for_room();
             });
@@ -76,14 +78,18 @@ impl Replication {
         self.driver()?.with_sources(|sources| sources.announced(node).map(|told| told.installed))
     }
 
-    /// Returns the index up to which a node has installed the shard in this incarnation, as far as the node has
-    /// announced it. `node` may be this node itself: a leader that has lost its vote gives itself another.
+    /// Returns the index up to which a node has installed the shard and its past in this incarnation, as far as the
+    /// node has announced it. `node` may be this node itself: a leader that has lost its vote gives itself another.
     #[must_use]
     pub fn installed_by(&self, node: NodeId, life: Incarnation) -> Option<LogIndex> {
         if (node, life) == (self.replica.node, self.replica.incarnation) {
-            return Some(self.installed().installed());
+            let installed = self.installed();
+            let first_lacked_version = installed.first_lacked_version().map(|id| id.index);
+            let own =
+                Announced { installed: installed.installed(), first_lacked_version, ..Announced::default() };
+            return Some(own.installed_with_past());
         }
-        let told = |told: &Announced| (told.incarnation == life).then_some(told.installed);
+        let told = |told: &Announced| (told.incarnation == life).then_some(told.installed_with_past());
         self.driver()?.with_sources(|sources| sources.announced(node).and_then(told))
     }
 
@@ -119,9 +125,12 @@ impl Replication {
     pub(crate) fn announcement(&self) -> Announce {
         let installed = self.installed();
         let stuck = &self.stuck.borrow().reasons;
-        let are_many = stuck.len() > ANNOUNCE_EXCEPTIONS_MAX / 2;
+        let live = || stuck.keys().filter(|id| !id.is_kept());
+        // Stuck versions may be very many, so they are passed only while a live file is missing.
+        let lacks_live = installed.missing().next().is_some() || !installed.damaged().is_empty();
+        let are_many = lacks_live && live().nth(ANNOUNCE_EXCEPTIONS_MAX / 2).is_some();
         let (mut held_to, mut exceptions) = match are_many && self.replica.gate.is_open() {
-            true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
+            true => installed.held_around(live().next_back().map(|id| id.index)),
             false => installed.held(),
         };
         // A compaction waits for the announcement of its hidden segment, which a backlog would push out of reach.
@@ -129,6 +138,14 @@ impl Replication {
             && let Some(hidden) = self.first_held_hidden().filter(|hidden| *hidden > held_to)
         {
             (held_to, exceptions) = installed.held_around(Some(LogIndex(hidden.0 - 1)));
+        }
+        if let Some(first) =
+            installed.first_lacked_version().filter(|_| !broken::is(Broken::VersionsAnnounced))
+        {
+            if exceptions.len() == ANNOUNCE_EXCEPTIONS_MAX {
+                held_to = exceptions.pop().map_or(held_to, |left_out| LogIndex(left_out - 1));
+            }
+            exceptions.push(first.index.0 | Announced::LACKED_VERSION);
         }
         Announce {
             incarnation: self.replica.incarnation,

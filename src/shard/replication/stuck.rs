@@ -37,8 +37,7 @@ impl Replication {
 
     /// Returns whether a segment of the manifest is missing or damaged here.
     pub(super) fn lacks(&self, id: SegmentId) -> bool {
-        let installed = self.installed();
-        installed.lacks_now(id) || installed.damaged().contains(&id)
+        self.installed().lacks_sound(id)
     }
 
     /// Judges the segments that this node lacks, and reports them. A task calls this about once a second.
@@ -50,6 +49,7 @@ impl Replication {
         }
         self.inline.borrow_mut().retain(|id| self.lacks(id));
         driver.fetcher().retain_refusals(&|id| self.lacks(id));
+        self.forget_settled_links();
         self.retry_objects();
         self.judge(driver, now);
         self.make_space(driver, now);
@@ -66,7 +66,8 @@ impl Replication {
         stuck.is_all_that_is_overdue = overdue == Some(false);
         stuck.next_look = now.plus(Nanos(PAUSE_EACH.0.saturating_mul(count)));
         drop(stuck);
-        self.problems.set(self.file_problems(driver));
+        self.review_version_fetches(driver);
+        self.problems.set([self.file_problems(driver), self.version_problems()].concat());
     }
 
     fn judge(&self, driver: &Driver, now: Nanos) {
@@ -138,7 +139,7 @@ impl Replication {
         let reasons = || self.stuck.borrow();
         if self.left_out.get().is_some() {
             let mut planned: Vec<SegmentId> = driver.with_plan(|plan| plan.ids().collect());
-            planned.retain(|id| reasons().reasons.contains_key(id));
+            planned.retain(|id| reasons().reasons.contains_key(id) && !id.is_kept());
             if planned.len() >= PLANNED_MAX {
                 planned.into_iter().for_each(|id| driver.forget(id));
                 self.stuck.borrow_mut().plan_again = Some(now.plus(BACKOFF_MAX));
@@ -146,7 +147,8 @@ impl Replication {
             }
         } else if self.stuck.borrow_mut().plan_again.take_if(|at| *at <= now).is_some() {
             let state = self.replica.manifest();
-            for entry in reasons().reasons.keys().filter_map(|id| state.entry(id)) {
+            for entry in reasons().reasons.keys().filter(|id| !id.is_kept()).filter_map(|id| state.entry(id))
+            {
                 self.fetch(entry, Work::CatchUp);
             }
         }
@@ -216,10 +218,13 @@ impl Replication {
         let state = machine.borrow();
         let installed = self.installed();
         let repairing = installed.damaged().iter().filter(|id| !stuck.reasons.contains_key(id));
-        let full = installed.missing().next().filter(|_| self.is_full.get());
-        let files = (stuck.reasons.iter().map(|(id, why)| (*id, *why)))
+        let first = installed.missing().next().map(|(id, _)| id).or(installed.first_lacked_version());
+        let full = first.filter(|_| self.is_full.get());
+        // A disk that refuses a kept version would refuse other files too.
+        let stuck_files = stuck.reasons.iter().filter(|(id, why)| !id.is_kept() || **why == Absence::Blocked);
+        let files = (stuck_files.map(|(id, why)| (*id, *why)))
             .chain(repairing.map(|id| (*id, Absence::Damaged)))
-            .chain(full.map(|(id, _)| (id, Absence::DiskFull)));
+            .chain(full.map(|id| (id, Absence::DiskFull)));
         let mut kinds: BTreeMap<Absence, Vec<Problem>> = BTreeMap::new();
         for (id, why) in files {
             let named = kinds.entry(why).or_default();
@@ -233,7 +238,10 @@ impl Replication {
                     Absence::Unavailable => {
                         driver.with_plan(|plan| plan.last_failure(id)).map(|last| last.word().to_owned())
                     }
-                    Absence::DiskFull => Some(format!("files that wait: {}", installed.lag().segments)),
+                    Absence::DiskFull => Some(format!(
+                        "files that wait: {}",
+                        installed.lag().segments + installed.lacked_versions()
+                    )),
                     Absence::Lost | Absence::Damaged => None,
                 };
                 named.push(problem(why, detail).at_path(entry.path().as_str()));

@@ -1,13 +1,15 @@
 //! Tells the trash why files are going to be removed, with the labels that only the manifest knows.
+//!
+//! After its switch, the manifest has the past of the buckets. Their files then get no note, and never enter the trash.
 
 use std::rc::Rc;
 
 use super::state::Replication;
 use crate::base::broken::{self, Broken};
-use crate::base::buckets::is_bucket_state;
+use crate::base::buckets::{BUCKET_RECORDS, bucket_of, is_bucket_state};
 use crate::base::ids::LogIndex;
 use crate::state::growing_rules::{LOG_TRIMMED, is_log_file};
-use crate::state::manifest::{Change, Entry, State};
+use crate::state::manifest::{Change, Changes, Entry, State};
 use crate::store::segment::{
     ATTRIBUTES_LABEL, CUT_OUTDATED, Past, SegmentVersion, TrashCause, TrashNote, is_cut_file,
 };
@@ -20,6 +22,17 @@ const COMPACTION: &str = "compaction";
 pub(crate) type PastOf<'a> = &'a dyn Fn(&Entry) -> Past;
 
 impl Replication {
+    /// Bars the files of buckets that an entry has removed from the trash. Call this before the entry's other notes.
+    pub(crate) fn bar_from_trash(&self, changes: &Changes, state: &State) {
+        // The record of a bucket may go in the same entry as its last keys.
+        let mut kept = changes.kept.iter().filter_map(|version| version.kept()).peekable();
+        for entry in changes.went().filter(|entry| !entry.id.is_kept()) {
+            if kept.next_if(|kept| kept.born == entry.id).is_some() || is_of_bucket(state, entry) {
+                self.replica.store.trash.bar(entry.id);
+            }
+        }
+    }
+
     /// Notes the segment that a change of the entry at this index has removed.
     pub(crate) fn note_change_for_trash(&self, change: &Change, index: LogIndex, past_of: PastOf<'_>) {
         let (entry, cause) = match change {
@@ -59,7 +72,12 @@ impl Replication {
         for entry in entries.filter(|entry| state.entry(&entry.id).is_none()) {
             let is_replaced = state.by_path(entry.path().as_str()).is_some();
             let cause = if is_replaced { TrashCause::Replaced } else { TrashCause::Deleted };
-            self.note_for_trash(entry, cause, past_of(entry));
+            let was_of_bucket = state.switched().is_some() && is_in_bucket(previous, entry.path().as_str());
+            if was_of_bucket || is_of_bucket(state, entry) {
+                self.bar_file(entry);
+            } else {
+                self.note_for_trash(entry, cause, past_of(entry));
+            }
         }
     }
 
@@ -69,7 +87,13 @@ impl Replication {
         while self.replica.store.trash.has_trash() {
             let page: Vec<_> =
                 self.replica.manifest().entries(after).take(self.deriving.page).cloned().collect();
-            page.iter().for_each(|entry| self.note_for_trash(entry, TrashCause::GivenUp, Past::None));
+            for entry in &page {
+                if is_of_bucket(&self.replica.manifest(), entry) {
+                    self.replica.store.trash.bar(entry.id);
+                } else {
+                    self.note_for_trash(entry, TrashCause::GivenUp, Past::None);
+                }
+            }
             let Some(last) = page.last() else { break };
             after = Some(last.id);
             yield_now().await;
@@ -78,7 +102,19 @@ impl Replication {
         self.replica.store.trash.expect_all_in_trash().await;
     }
 
+    /// Bars a segment from the trash if a removal of it follows, which ends that.
+    fn bar_file(&self, entry: &Rc<Entry>) {
+        if !entry.id.is_kept() && (self.has_file_of(entry) || self.is_pinned(entry.id)) {
+            self.replica.store.trash.bar(entry.id);
+            self.rescue(entry, TrashCause::Deleted, Past::None);
+        }
+    }
+
     fn note_for_trash(&self, entry: &Rc<Entry>, cause: TrashCause, past: Past) {
+        if self.replica.store.trash.is_barred(entry.id) {
+            // A reader of a key that has not landed still gets its pin.
+            return self.rescue(entry, cause, Past::None);
+        }
         if cause != TrashCause::GivenUp && is_bucket_state(entry.path().as_str()) {
             return self.replica.store.trash.skip_trash(entry.id, true);
         }
@@ -105,6 +141,28 @@ impl Replication {
             store.trash.note_without_file(note_of(entry, cause, past));
         }
     }
+}
+
+/// Returns whether a segment belongs to a bucket whose past the manifest has.
+pub(super) fn is_of_bucket(state: &State, entry: &Entry) -> bool {
+    entry.id.is_kept() || (state.switched().is_some() && is_in_bucket(state, entry.path().as_str()))
+}
+
+/// Returns whether a removed file may have belonged to such a bucket. A pin that a crash has left has no path.
+pub(super) fn may_be_of_bucket(state: &State, path: Option<&str>) -> bool {
+    let has_any = || {
+        let first = state.after_path(Some(BUCKET_RECORDS)).next();
+        first.is_some_and(|first| first.path().as_str().starts_with(BUCKET_RECORDS))
+            || state.buckets_with_past().next().is_some()
+    };
+    let has_past = |bucket| state.kept(bucket, None).next().is_some();
+    state.switched().is_some()
+        && path
+            .map_or_else(has_any, |path| is_in_bucket(state, path) || bucket_of(path).is_some_and(has_past))
+}
+
+fn is_in_bucket(state: &State, path: &str) -> bool {
+    path.starts_with(BUCKET_RECORDS) || bucket_of(path).is_some_and(|bucket| state.has_bucket(bucket))
 }
 
 pub(super) fn note_of(entry: &Entry, cause: TrashCause, past: Past) -> TrashNote {

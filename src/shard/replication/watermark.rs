@@ -3,7 +3,7 @@
 //!
 //! The installed watermark is the highest index up to which every segment is installed here, superseded or deleted. It
 //! counts landings, not health. A segment that rots later is listed as damaged, which readiness reads too, and
-//! moves no watermark.
+//! moves no watermark. The kept versions of buckets are tracked apart: no watermark and no total counts them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -72,6 +72,9 @@ pub struct Installed {
     since: BTreeMap<Nanos, u64>,
     lag: ReplicationLag,
     damaged: BTreeSet<SegmentId>,
+    /// Kept versions that are missing, and those that are damaged.
+    missing_versions: BTreeMap<SegmentId, MissingSegment>,
+    damaged_versions: BTreeSet<SegmentId>,
     reached: LogIndex,
     /// Whether the missing segments were derived since the start, and since the last snapshot.
     known: bool,
@@ -88,6 +91,10 @@ impl Installed {
     /// Notes that a segment of the manifest is missing here. Must be called before `applied` reaches its index. A
     /// segment that is known to be missing keeps its record.
     pub fn lacks(&mut self, id: SegmentId, lack: MissingSegment) {
+        if id.is_kept() {
+            self.missing_versions.entry(id).or_insert(lack);
+            return;
+        }
         if self.missing.contains_key(&id) {
             return;
         }
@@ -101,6 +108,7 @@ impl Installed {
 
     /// Notes that a segment is no longer missing.
     fn has(&mut self, id: SegmentId) {
+        self.missing_versions.remove(&id);
         let Some(lack) = self.missing.remove(&id) else { return };
         self.lag.segments -= 1;
         self.lag.by_walk -= u64::from(lack.by_walk);
@@ -132,7 +140,8 @@ impl Installed {
     ) -> u64 {
         let range =
             (after.map_or(Bound::Unbounded, Bound::Excluded), to.map_or(Bound::Unbounded, Bound::Included));
-        let mut before: BTreeSet<SegmentId> = self.missing.range(range).map(|(id, _)| *id).collect();
+        let before = self.missing.range(range).chain(self.missing_versions.range(range));
+        let mut before: BTreeSet<SegmentId> = before.map(|(id, _)| *id).collect();
         let mut found = 0;
         for (id, bytes) in missing {
             found += u64::from(!before.remove(&id));
@@ -151,12 +160,14 @@ impl Installed {
     pub fn settled(&mut self, id: SegmentId) {
         self.has(id);
         self.damaged.remove(&id);
+        self.damaged_versions.remove(&id);
         self.raise();
     }
 
     /// Notes that an installed segment is damaged. Moves no watermark.
     pub fn damage(&mut self, id: SegmentId) {
-        self.damaged.insert(id);
+        let damaged = if id.is_kept() { &mut self.damaged_versions } else { &mut self.damaged };
+        damaged.insert(id);
     }
 
     fn raise(&mut self) {
@@ -206,18 +217,34 @@ impl Installed {
     /// Returns whether a walk has found the segment missing, and it still is.
     #[must_use]
     pub fn lacks_by_walk(&self, id: SegmentId) -> bool {
-        self.missing.get(&id).is_some_and(|lack| lack.by_walk)
+        self.lack_of(id).is_some_and(|lack| lack.by_walk)
     }
 
     /// Returns whether the segment is missing since this node has applied its entry.
     pub(super) fn lacks_by_entry(&self, id: SegmentId) -> bool {
-        self.missing.get(&id).is_some_and(|lack| !lack.by_walk)
+        self.lack_of(id).is_some_and(|lack| !lack.by_walk)
     }
 
     /// Returns whether the segment is known to be missing.
     #[must_use]
     pub fn lacks_now(&self, id: SegmentId) -> bool {
-        self.missing.contains_key(&id)
+        self.lack_of(id).is_some()
+    }
+
+    /// Returns whether a segment or a kept version is missing or damaged.
+    pub(super) fn lacks_sound(&self, id: SegmentId) -> bool {
+        self.lacks_now(id) || self.damaged.contains(&id) || self.damaged_versions.contains(&id)
+    }
+
+    /// Returns the first kept version that is missing or damaged.
+    pub(super) fn first_lacked_version(&self) -> Option<SegmentId> {
+        self.missing_versions.keys().next().into_iter().chain(self.damaged_versions.first()).min().copied()
+    }
+
+    /// Returns the number of those versions.
+    pub(super) fn lacked_versions(&self) -> u64 {
+        let damaged = self.damaged_versions.iter().filter(|id| !self.missing_versions.contains_key(id));
+        (self.missing_versions.len() + damaged.count()) as u64
     }
 
     /// Number of missing segments that were committed up to `index`.
@@ -244,7 +271,7 @@ impl Installed {
     #[must_use]
     pub fn holds(&self, id: SegmentId) -> bool {
         let is_applied = self.known && id.index <= self.applied;
-        is_applied && !self.missing.contains_key(&id) && !self.damaged.contains(&id)
+        is_applied && !self.lacks_sound(id)
     }
 
     /// Returns what other nodes are told: an index, and the few indexes up to it whose segments this node cannot serve.
@@ -275,6 +302,10 @@ impl Installed {
             }
             None => (self.applied, exceptions),
         }
+    }
+
+    fn lack_of(&self, id: SegmentId) -> Option<&MissingSegment> {
+        if id.is_kept() { self.missing_versions.get(&id) } else { self.missing.get(&id) }
     }
 
     /// Returns the next index after `last` with a segment that is missing or damaged.

@@ -83,10 +83,11 @@ impl Entry {
         UploadPath::parse(&self.path).filter(|_| self.is_object())
     }
 
-    /// Returns whether the segment only serves a put or an upload in progress. Readers and the trash skip it.
+    /// Returns whether the segment only serves a put or an upload in progress, or is a kept version. Readers, events
+    /// and the trash skip it.
     #[must_use]
     pub fn is_interim(&self) -> bool {
-        self.is_hidden() || self.of_upload().is_some()
+        self.id.is_kept() || self.is_hidden() || self.of_upload().is_some()
     }
 
     /// Returns the key that the segment keeps, if it is a version in the past of a bucket.

@@ -76,7 +76,8 @@ impl State {
         self.past.switched.is_some() && path.starts_with(VERSIONS_PREFIX)
     }
 
-    pub(super) fn has_bucket(&self, bucket: &str) -> bool {
+    /// Returns whether a bucket has its record.
+    pub(crate) fn has_bucket(&self, bucket: &str) -> bool {
         self.by_path(&format!("{BUCKET_RECORDS}{bucket}")).is_some()
     }
 

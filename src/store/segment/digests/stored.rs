@@ -66,6 +66,28 @@ impl Digests {
         self.stored_of(version).list().await
     }
 
+    /// Gives a version the stored digests of another one with its content. Missing ones are computed when they are read.
+    pub(in crate::store::segment) async fn link_list(
+        &self,
+        from: SegmentVersion,
+        to: SegmentVersion,
+    ) -> Result<(), DiskError> {
+        let folder = &self.folder;
+        match folder.link(&from.to_string(), folder, &to.to_string()).await {
+            Ok(()) => {
+                let _reads_write_them_again = folder.link(&from.leaves(), folder, &to.leaves()).await;
+                Ok(())
+            }
+            Err(errno) if errno.is_disk_full() || errno.is_shortage() => Err(failed(Doing::Link, to)(errno)),
+            Err(Errno::EXISTS | Errno::NOT_FOUND) => Ok(()),
+            // The list has all the links that it can have.
+            Err(_) => match self.read_list(from).await {
+                Some(chunks) => self.write_list(to, &chunks).await,
+                None => Ok(()),
+            },
+        }
+    }
+
     /// Removes the stored digests of a version.
     pub(in crate::store::segment) async fn unlink_list(
         &self,

@@ -70,6 +70,13 @@ impl Files {
         if let Some(chunks) = self.base.digests.read_list(want.version()).await {
             return Ok(chunks);
         }
+        // The file may be that of another segment with the same content.
+        let twin = self.base.inventory.table().with_root(want.root).next().map(Record::version);
+        if let Some(twin) = twin.filter(|twin| twin.id != want.id)
+            && let Some(chunks) = self.base.digests.read_list(twin).await
+        {
+            return Ok(chunks);
+        }
         self.hash_version(want, &open.file).await
     }
 

@@ -5,6 +5,7 @@ use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::options::Ownership;
 use crate::store::segment::path::RelativePath;
+use crate::store::segment::private_names::SegmentVersion;
 use crate::store::segment::want::Want;
 
 use super::file::Inventory;
@@ -112,6 +113,39 @@ impl Inventory {
     #[must_use]
     pub fn may_have_content(&self, root: Digest) -> bool {
         self.last_with_content(root, None).is_some()
+    }
+
+    /// Returns the segments that have a record or a pin with this root, the newest first.
+    pub fn with_content(&self, root: Digest) -> impl Iterator<Item = SegmentId> {
+        std::iter::successors(self.last_with_content(root, None), move |id| {
+            self.last_with_content(root, Some(*id))
+        })
+    }
+
+    /// Returns the newest held kept version with this root, among the last `most` records with it.
+    #[must_use]
+    pub fn version_with(&self, root: Digest, most: usize) -> Option<SegmentId> {
+        self.table().version_with(root, most)
+    }
+
+    /// Returns the identity of a verified file that Ringway owns: that of a held segment, or the pin of a replaced one.
+    #[must_use]
+    pub fn verified_identity(&self, id: SegmentId, root: Digest) -> Option<Identity> {
+        let table = self.table();
+        let held = table.held(id).filter(|record| record.root == root && record.owner == Ownership::Ours);
+        held.map(|record| record.identity).or_else(|| table.verified_pin(&SegmentVersion { id, root }))
+    }
+
+    /// Returns a held segment with the content of one that has no file here, if either of them is a kept version. A
+    /// node has a removed key under one of these ids, whether it is ahead of the node that asks or behind it.
+    #[must_use]
+    pub fn stand_in_for(&self, id: SegmentId, root: Digest) -> Option<SegmentId> {
+        if self.root_of(id).is_some() {
+            return None;
+        }
+        let table = self.table();
+        let any = table.with_root(root).next().filter(|_| id.is_kept()).map(|record| record.id);
+        any.or_else(|| table.version_with(root, PAGE_ENTRIES_MAX))
     }
 
     /// Returns the root of a segment that has a record or a pin.

@@ -5,6 +5,7 @@ use std::ops::{Bound, Deref};
 
 use crate::base::heap::grow_ahead;
 use crate::base::ids::{Digest, LogIndex, SegmentId};
+use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::options::Ownership;
 use crate::store::segment::path::{RelativePath, folders_above};
 use crate::store::segment::private_names::SegmentVersion;
@@ -30,6 +31,8 @@ pub(in crate::store::segment) struct Table {
     intents: Intents,
     /// Pins in `pins/` that have a segment's name, but no record of that version.
     loose_pins: BTreeSet<SegmentVersion>,
+    /// Identities with which those of them were held whose records this process has dropped.
+    verified_pins: BTreeMap<SegmentVersion, Identity>,
     /// Files of the engine and loose pins by their roots. The first search builds it, so only objects pay for it.
     others_by_root: Option<BTreeSet<(Beginning, Key)>>,
 }
@@ -106,6 +109,7 @@ impl Table {
                 self.by_root.extend(root_key(&record));
                 let version = record.version();
                 let is_pinned = self.loose_pins.remove(&version);
+                self.verified_pins.remove(&version);
                 self.by_id.insert(key, Row { record: Box::new(record), standing, is_pinned });
                 self.index_other(version);
             }
@@ -123,6 +127,9 @@ impl Table {
         }
         if row.is_pinned {
             self.loose_pins.insert(record.version());
+            if row.standing == RecordState::Held && record.owner == Ownership::Ours {
+                self.verified_pins.insert(record.version(), record.identity);
+            }
         }
         self.index_other(record.version());
     }
@@ -185,7 +192,10 @@ impl Table {
         match self.by_id.get_mut(&Key::from(version.id)).filter(|row| row.record.root == version.root) {
             Some(row) => row.is_pinned = stands,
             None if stands => drop(self.loose_pins.insert(version)),
-            None => drop(self.loose_pins.remove(&version)),
+            None => {
+                self.loose_pins.remove(&version);
+                self.verified_pins.remove(&version);
+            }
         }
         self.index_other(version);
     }
@@ -194,6 +204,11 @@ impl Table {
     pub(in crate::store::segment) fn is_pinned(&self, version: &SegmentVersion) -> bool {
         let row = self.by_id.get(&Key::from(version.id)).filter(|row| row.record.root == version.root);
         row.map_or_else(|| self.loose_pins.contains(version), |row| row.is_pinned)
+    }
+
+    /// Returns the identity with which a version was held that has only a pin now.
+    pub(in crate::store::segment) fn verified_pin(&self, version: &SegmentVersion) -> Option<Identity> {
+        self.verified_pins.get(version).copied()
     }
 
     /// Returns all pins of a segment, including those of other content than the recorded one.
@@ -283,6 +298,13 @@ impl Table {
         let alike =
             alike.take_while(move |(other, _)| *other == wanted).filter_map(|(_, key)| self.held(key.id()));
         alike.filter(move |record| record.root == root)
+    }
+
+    /// Returns the newest held kept version with this root, among the last `most` records that may have it.
+    pub(super) fn version_with(&self, root: Digest, most: usize) -> Option<SegmentId> {
+        let all = (beginning(root), Key::default())..=(beginning(root), Key::from(SegmentId::MAX));
+        let mut alike = self.by_root.range(all).rev().take(most).map(|(_, key)| key.id());
+        alike.find(|id| id.is_kept() && self.held(*id).is_some_and(|record| record.root == root))
     }
 
     /// Returns the records after `after`, in the order of their ids.
@@ -384,7 +406,7 @@ impl Replay {
         let row = |record| Row { record, standing: RecordState::Suspect, is_pinned: false };
         let by_id =
             by_id.into_iter().filter_map(|(id, _, record)| Some((Key::from(id), row(record?)))).collect();
-        Table { by_id, by_path, by_root, intents, loose_pins: BTreeSet::new(), others_by_root: None }
+        Table { by_id, by_path, by_root, intents, ..Table::default() }
     }
 }
 

@@ -5,6 +5,7 @@
 //! | `begin` | returns the `Landing` of a segment |
 //! | `land` | runs the steps in their order: sync, rename, sync of the folder, record |
 //! | `pinned` | runs the last steps for a file that is durable in `pins/` |
+//! | `linked` | runs them for many links to verified files |
 //! | `rename`, `exchange` | give the name, and never replace an unknown file |
 //! | `engine_file` | decides whether a file gets a name that belongs to an engine |
 //! | `finish_landings` | completes the landings that lack their records |
@@ -16,6 +17,7 @@ mod exchange;
 mod finish_landings;
 mod land;
 pub(super) mod landed;
+mod linked;
 mod pinned;
 mod rename;
 mod state;

@@ -1,6 +1,7 @@
 //! Makes, renames and removes the pin of a version. The stored digests of the version go with it.
 
 use crate::base::ids::SegmentId;
+use crate::base::limits::CHUNK_BYTES;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::inventory::record::{Change, Record};
 use crate::store::segment::path::RelativePath;
@@ -20,16 +21,24 @@ impl Pins {
     }
 
     /// Removes the private files of a version that has lost its name to a newer one. Its pin stays if such versions are
-    /// kept.
+    /// kept, and so do the digests of a verified one.
     pub(in crate::store::segment) async fn drop_replaced(
         &self,
         version: SegmentVersion,
     ) -> Result<(), DiskError> {
-        if self.base.disk.options.keeps_replaced {
-            self.base.digests.unlink_list(version).await
-        } else {
-            self.drop_private(version).await
+        if !self.base.disk.options.keeps_replaced {
+            return self.drop_private(version).await;
         }
+        self.drop_unpinned_digests(version).await
+    }
+
+    /// Removes the digests of a version that has lost its record, unless they go with its verified pin.
+    pub(in crate::store::segment) async fn drop_unpinned_digests(
+        &self,
+        version: SegmentVersion,
+    ) -> Result<(), DiskError> {
+        let is_verified = self.base.inventory.table().verified_pin(&version).is_some();
+        if is_verified { Ok(()) } else { self.base.digests.unlink_list(version).await }
     }
 
     /// Removes all pins of a segment.
@@ -38,6 +47,10 @@ impl Pins {
         self.list_pins().await?;
         let pinned: Vec<SegmentVersion> = self.base.inventory.table().pins_of(id).collect();
         for version in pinned {
+            let verified = self.base.inventory.table().verified_pin(&version);
+            if verified.is_some_and(|identity| identity.bytes > CHUNK_BYTES as u64) {
+                self.base.digests.unlink_list(version).await?;
+            }
             self.folder.remove(&version.to_string()).await.map_err(failed(Doing::Unlink, version))?;
             self.base.inventory.set_pin(version, false);
         }
@@ -113,7 +126,13 @@ impl Pins {
     pub(in crate::store::segment) async fn forget_record(&self, record: &Record) -> Result<(), DiskError> {
         self.base.inventory.forget(record.id);
         self.base.inventory.append(vec![Change::Drop(record.id)]).await?;
-        self.drop_private(record.version()).await
+        self.drop_pins(record.id).await?;
+        // Only a segment of several chunks has digests.
+        if record.len > CHUNK_BYTES as u64 {
+            self.base.digests.unlink_list(record.version()).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Gives the private files of a version to another id of the same content.

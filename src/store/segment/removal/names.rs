@@ -37,7 +37,7 @@ impl Removal {
                 Ownership::Engine => self.take_engine_file(&record).await?,
             };
             self.base.inventory.append(vec![Change::Drop(record.id)]).await?;
-            self.base.digests.unlink_list(record.version()).await?;
+            self.pins.drop_unpinned_digests(record.version()).await?;
         }
         Ok(())
     }
@@ -90,6 +90,6 @@ impl Removal {
         self.pins.pin_awaited(record.version(), &folder).await?;
         self.take_file(&record, None).await?;
         self.base.inventory.append(vec![Change::Drop(id)]).await?;
-        self.base.digests.unlink_list(record.version()).await
+        self.pins.drop_unpinned_digests(record.version()).await
     }
 }

@@ -60,7 +60,7 @@ impl Removal {
             Box::pin(self.remove_folders(id, &path, Gone::Unknown)).await;
         }
         self.trash.end_expecting(id, was_open);
-        self.trash.skip_trash(id, false);
+        self.trash.forget_removal(id);
         self.disowned.borrow_mut().remove(&id);
         Ok(gone)
     }
@@ -88,7 +88,10 @@ impl Removal {
             return Ok(Gone::Unknown); // the record was replaced while this call waited for the name's lock
         }
         if why.is_none() {
-            self.remove_spoilt(&record).await?;
+            // `take_file` does the same for a kept version, with the look that it needs anyway.
+            if !id.is_kept() {
+                self.remove_spoilt(&record).await?;
+            }
             self.trash.expect_record(&record, TrashCause::Deleted);
         }
         self.base.inventory.set_standing(id, RecordState::Suspect);
@@ -147,6 +150,10 @@ impl Removal {
         let is_known = found == record.identity || self.base.inventory.is_known(&record.path, &found);
         let unknown = Why::Unknown(found);
         match why.or((!is_known).then_some(&unknown)) {
+            // Only Ringway puts files into the folder of the kept versions, and erased bytes may stay nowhere.
+            _ if record.id.is_kept() && why.is_none() => {
+                folder.remove(name).await.map_err(failed(Doing::Unlink, path))?;
+            }
             Some(why) => self.quarantine.set_aside(&folder, &record.path, &found, why).await?,
             None => {
                 let gone = GoneName::new(record.version(), &found);
@@ -219,7 +226,8 @@ impl Removal {
     ) -> Result<(), DiskError> {
         let staging = &self.staging.folder;
         let version = gone.version();
-        let gone = gone.to_string();
+        // A start moves a file with the name of a removal to the trash, and discards staged data.
+        let gone = if self.trash.is_barred(version.id) { version.to_string() } else { gone.to_string() };
         match folder.rename(path.name(), staging, &gone).await {
             Ok(()) => {}
             Err(Errno::NOT_FOUND) => return Ok(()),

@@ -22,6 +22,8 @@ use super::folder::Trash;
 use super::index::{Loss, TrashState, owner_of};
 use super::note::{TrashCause, TrashNote};
 
+type IsOfBucket = Box<dyn Fn(Option<&str>) -> bool>;
+
 /// Way of removed files into the node's trash.
 pub struct ShardTrash {
     inventory: Inventory,
@@ -30,6 +32,10 @@ pub struct ShardTrash {
     pub(super) trash: Option<(Trash, ShardId)>,
     /// Removed segments whose files do not go to the trash.
     untrashed: RefCell<BTreeSet<SegmentId>>,
+    /// Those of them whose content no trash may ever get, because the manifest has their past.
+    barred: RefCell<BTreeSet<SegmentId>>,
+    /// Tells the same of a path, or of a file whose path is unknown, if the shard has not told about its removal.
+    is_of_bucket: RefCell<Option<IsOfBucket>>,
 }
 
 impl ShardTrash {
@@ -43,6 +49,8 @@ impl ShardTrash {
             digests: Rc::clone(digests),
             trash,
             untrashed: RefCell::default(),
+            barred: RefCell::default(),
+            is_of_bucket: RefCell::default(),
         }
     }
 
@@ -56,9 +64,33 @@ impl ShardTrash {
         }
     }
 
+    /// Keeps the file of a bucket out of the trash, whatever `skip_trash` is told.
+    pub(crate) fn bar(&self, id: SegmentId) {
+        self.barred.borrow_mut().insert(id);
+    }
+
+    /// Sets the function that bars the files of removals which an earlier process has begun.
+    pub(crate) fn find_buckets_by(&self, is_of_bucket: impl Fn(Option<&str>) -> bool + 'static) {
+        self.is_of_bucket.replace(Some(Box::new(is_of_bucket)));
+    }
+
+    /// Forgets how a segment was to be removed.
+    pub(in crate::store::segment) fn forget_removal(&self, id: SegmentId) {
+        self.skip_trash(id, false);
+        self.barred.borrow_mut().remove(&id);
+    }
+
     /// Returns whether the removal of a segment passes the trash by.
     pub(crate) fn skips_trash(&self, id: SegmentId) -> bool {
-        self.untrashed.borrow().contains(&id)
+        self.is_barred(id) || self.untrashed.borrow().contains(&id)
+    }
+
+    pub(crate) fn is_barred(&self, id: SegmentId) -> bool {
+        id.is_kept() || self.barred.borrow().contains(&id)
+    }
+
+    fn is_of_bucket(&self, path: Option<&str>) -> bool {
+        self.is_of_bucket.borrow().as_ref().is_some_and(|is_of_bucket| is_of_bucket(path))
     }
 
     /// Returns whether the store moves removed files to a trash.
@@ -135,7 +167,7 @@ impl ShardTrash {
         if is_put_file(record.path.as_str()) {
             self.untrashed.borrow_mut().insert(record.id);
         }
-        if self.untrashed.borrow().contains(&record.id) {
+        if self.skips_trash(record.id) {
             return;
         }
         let mut table = trash.index().lock();
@@ -145,6 +177,7 @@ impl ShardTrash {
             Some((_, TrashState::Expected | TrashState::Kept)) => {}
             // The shard has told which segments of a cut are worth keeping.
             None if cause != TrashCause::GivenUp && is_cut_file(record.path.as_str()) => {}
+            None if self.is_of_bucket(Some(record.path.as_str())) => self.bar(record.id),
             None => {
                 let note = TrashNote::unnamed(record.version(), cause, Core::current().wall(), record.len);
                 table.expect(*shard, TrashNote { path: record.path.as_str().into(), ..note });
@@ -194,8 +227,10 @@ impl ShardTrash {
         from: &Dir,
         name: &str,
     ) -> Result<(), DiskError> {
+        let is_noted = |trash: &Trash, shard| trash.index().lock().item(shard, version).is_some();
         if let Some((trash, shard)) = &self.trash
-            && !self.untrashed.borrow().contains(&version.id)
+            && !self.skips_trash(version.id)
+            && (is_noted(trash, *shard) || !self.is_of_bucket(None))
         {
             // Boxed, to keep the futures of all callers small.
             Box::pin(keep(trash, *shard, version, from, name)).await?;
