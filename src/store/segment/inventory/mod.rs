@@ -2,6 +2,7 @@
 //! `questions` reads the table for the other parts.
 
 pub(super) mod file;
+mod intents;
 pub(super) mod questions;
 pub(super) mod record;
 pub(super) mod table;

@@ -10,6 +10,7 @@ use crate::store::segment::options::Ownership;
 use crate::store::segment::path::{RelativePath, folders_above};
 use crate::store::segment::private_names::SegmentVersion;
 
+use super::intents::Intents;
 use super::record::{Change, InventoryDamage, Record, decode_all};
 
 /// State of a record: verified or suspect.
@@ -58,8 +59,6 @@ struct Row {
 /// Record and its state.
 pub(in crate::store::segment) type Known<'a> = (&'a Record, RecordState);
 
-type Intents = BTreeMap<RelativePath, Vec<Record>>;
-
 /// First bytes of a root. A search by root compares the whole root afterwards.
 type Beginning = u32;
 
@@ -96,11 +95,11 @@ impl Table {
         match change {
             Change::Drop(id) => {
                 self.remove(id.into());
-                drop_intents(&mut self.intents, id);
+                self.intents.end_of(id);
             }
-            Change::Intend(record) => intend(&mut self.intents, record),
+            Change::Intend(record) => self.intents.add(record),
             Change::Put(record) => {
-                self.intents.remove(&record.path);
+                self.intents.end_at(&record.path);
                 let key = Key::from(record.id);
                 self.remove(key);
                 if let Some(older) = self.by_path.insert(record.path.clone(), key) {
@@ -318,12 +317,17 @@ impl Table {
 
     /// Returns the intents of landings that have no record yet.
     pub(in crate::store::segment) fn intents(&self) -> impl Iterator<Item = &Record> {
-        self.intents.values().flatten()
+        self.intents.all()
+    }
+
+    /// Returns the intents of one segment.
+    pub(in crate::store::segment) fn intents_of(&self, id: SegmentId) -> impl Iterator<Item = &Record> {
+        self.intents.of(id)
     }
 
     /// Returns the intents for one path.
     pub(in crate::store::segment) fn intents_at(&self, path: &RelativePath) -> &[Record] {
-        self.intents.get(path).map_or(&[], Vec::as_slice)
+        self.intents.at(path)
     }
 
     /// Returns the number of entries that a new file has to contain.
@@ -365,11 +369,11 @@ impl Replay {
         match change {
             Change::Drop(id) => {
                 self.by_id.push((id, self.by_id.len(), None));
-                drop_intents(&mut self.intents, id);
+                self.intents.end_of(id);
             }
-            Change::Intend(record) => intend(&mut self.intents, record),
+            Change::Intend(record) => self.intents.add(record),
             Change::Put(record) => {
-                self.intents.remove(&record.path);
+                self.intents.end_at(&record.path);
                 self.by_id.push((record.id, self.by_id.len(), Some(Box::new(record))));
                 grow_ahead(self.by_id.len());
             }
@@ -408,20 +412,6 @@ impl Replay {
             by_id.into_iter().filter_map(|(id, _, record)| Some((Key::from(id), row(record?)))).collect();
         Table { by_id, by_path, by_root, intents, ..Table::default() }
     }
-}
-
-fn drop_intents(intents: &mut Intents, id: SegmentId) {
-    intents.retain(|_, of_path| {
-        of_path.retain(|intent| intent.id != id);
-        !of_path.is_empty()
-    });
-}
-
-fn intend(intents: &mut Intents, record: Record) {
-    let of_path = intents.entry(record.path.clone()).or_insert_with(|| Vec::with_capacity(1));
-    // An attempt that failed before its rename may have left an intent of the same file.
-    of_path.retain(|of| (of.id, of.identity.inode) != (record.id, record.identity.inode));
-    of_path.push(record);
 }
 
 /// Returns the key of a record in `by_root`. An engine's file has none, because its content is never shared.
@@ -492,7 +482,7 @@ mod tests {
         table.apply(Change::Put(record(4, "a", 9)), RecordState::Held);
         assert!(table.intents_at(&at("a")).is_empty());
         table.apply(Change::Drop(record(3, "b", 8).id), RecordState::Held);
-        assert_eq!((ids(&table), table.live(), table.intents.len()), (vec![4], 1, 0));
+        assert_eq!((ids(&table), table.live(), &table.intents), (vec![4], 1, &Intents::default()));
     }
 
     #[test]

@@ -298,12 +298,11 @@ impl Removal {
 
     /// Removes the file that a failed landing has left under a segment's name.
     async fn take_unfinished(&self, id: SegmentId, why: Option<&Why>) -> Result<Gone, DiskError> {
-        let of_id = |intent: &&Record| intent.id == id;
         let paths: BTreeSet<RelativePath> =
-            self.base.inventory.table().intents().filter(of_id).map(|intent| intent.path.clone()).collect();
+            self.base.inventory.table().intents_of(id).map(|intent| intent.path.clone()).collect();
         let names = self.base.directory.lock_names(paths).await;
         // The segment may have landed while this call waited for the name's lock.
-        let intents: Vec<Record> = self.base.inventory.table().intents().filter(of_id).cloned().collect();
+        let intents: Vec<Record> = self.base.inventory.table().intents_of(id).cloned().collect();
         let mut gone = Gone::Unknown;
         for intent in &intents {
             match self.lander.recognise_landed(intent.clone(), &Folders::default()).await? {
