@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ringway::admin::offline::{RecoverRequest, Recovery, recover_secured};
+use ringway::manifest::VERSIONS_PREFIX;
 use ringway::status::GroupId;
 use serde::Serialize;
 
@@ -58,6 +59,8 @@ struct Group {
     voters: Vec<u64>,
     elsewhere: Vec<Elsewhere>,
     missing: Vec<Missing>,
+    /// Old versions of the buckets' keys that the node lacks. They keep no node from being ready.
+    missing_versions: Vec<Missing>,
 }
 
 #[derive(Serialize)]
@@ -158,6 +161,11 @@ fn group(found: ringway::admin::offline::RecoveryGroup) -> Group {
         path,
         root: root.map(|root| root.display().to_string()),
     };
+    let (missing_versions, missing) = found
+        .missing
+        .into_iter()
+        .map(missing)
+        .partition(|file: &Missing| file.path.starts_with(VERSIONS_PREFIX));
     Group {
         group: found.group.0,
         term: found.last.term.0,
@@ -165,7 +173,8 @@ fn group(found: ringway::admin::offline::RecoveryGroup) -> Group {
         root: found.root.display().to_string(),
         voters: found.voters.iter().map(|node| node.0).collect(),
         elsewhere: elsewhere.collect(),
-        missing: found.missing.into_iter().map(missing).collect(),
+        missing,
+        missing_versions,
     }
 }
 
@@ -195,6 +204,19 @@ fn write_missing(out: &mut dyn Write, node: u64, missing: &[Missing]) -> io::Res
         writeln!(out, "    and {} more; `-o json` lists all", missing.len() - PATHS_SHOWN)?;
     }
     Ok(())
+}
+
+fn write_missing_versions(out: &mut dyn Write, node: u64, missing: &[Missing]) -> io::Result<()> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "  node {node} lacks {} of the buckets' keys, of which other given roots have {}; a restore by time lacks \
+         them until a node with them joins",
+        count(missing.len() as u64, "old version"),
+        missing.iter().filter(|file| file.root.is_some()).count()
+    )
 }
 
 /// Says what brings the missing files back.
@@ -262,6 +284,7 @@ fn write_report(out: &mut dyn Write, report: &RecoverySummary) -> io::Result<()>
             writeln!(out, "  node {} has entry {} of term {}", other.node, other.index, other.term)?;
         }
         write_missing(out, report.node, &found.missing)?;
+        write_missing_versions(out, report.node, &found.missing_versions)?;
     }
     write_remedies(out, report)?;
     for shard in &report.waiting {
