@@ -232,7 +232,7 @@ fn files(op: Op) -> Parts {
         Op::Stat { file } => (OpKind::Stat, Request::Stat { file: file.raw() }, vec![file], None),
         Op::List { dir, filter } => (OpKind::List, Request::List { dir: dir.raw(), filter }, vec![dir], None),
         Op::Space { dir, commits } => {
-            (OpKind::Space, Request::Space { dir: dir.raw(), commits: *commits }, vec![dir], None)
+            (OpKind::Space, Request::Space { dir: dir.raw(), commits }, vec![dir], None)
         }
         Op::Lock { file } => (OpKind::Lock, Request::Lock { file: file.raw() }, vec![file], None),
         Op::Resident { file, offset, bytes } => {
