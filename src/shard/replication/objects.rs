@@ -115,7 +115,7 @@ impl Replication {
             awaited.borrow_mut().active.remove(&id);
             match done {
                 Ok(None) if offers() != before || self.may_link(&entry) => {
-                    drop(awaited.borrow_mut().due.insert(id))
+                    awaited.borrow_mut().due.insert(id);
                 }
                 done => self.object_ended(&driver, &entry, done),
             }

@@ -125,7 +125,7 @@ async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) 
 }
 
 impl Replication {
-    /// Returns the number of listed files that this node has neither on its disk nor in its log, and the first paths.
+    /// Returns the number of live files that this node has neither on its disk nor in its log, and the first paths.
     pub(crate) fn files_beyond_log(&self, paths: usize) -> (u64, Vec<String>) {
         let state = self.replica.manifest();
         let installed = self.installed();
