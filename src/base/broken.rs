@@ -36,6 +36,12 @@ pub enum Broken {
     FloorIgnored,
     /// The horizon of a bucket stays when a version is forgotten, or is not kept.
     HorizonStays,
+    /// The lowest budget of any voter decides how much of the past stays.
+    OneBudgetDecides,
+    /// The past may exceed the smallest voter's disk.
+    SmallestDiskIgnored,
+    /// A budget counts no room for forgotten versions until their files are gone.
+    LeavingUncounted,
     /// A tick forgets versions within the time that their bucket is promised.
     PromiseIgnored,
     /// A tick forgets versions that a restore holds.

@@ -7,6 +7,7 @@ use super::uploads::look;
 use crate::base::buckets::{BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_SETTINGS, QUOTA_LABEL};
 use crate::base::ids::{SegmentId, UnixNanos};
 use crate::node::calls::read::Scope;
+use crate::shard::buckets::{FirmUse, VERSION_BYTES};
 use crate::shard::types::error::LocateError;
 use crate::shard::types::upload_record::UploadRecord;
 use crate::state::manifest::Entry;
@@ -21,10 +22,12 @@ const FOUND_MAX: usize = 200;
 pub struct BucketUse {
     /// Most bytes that the bucket may have.
     pub quota: Option<u64>,
-    /// Bytes of its keys, and of the parts of its open uploads.
+    /// Bytes of its keys, of the parts of its open uploads, and of its past if that is promised.
     pub used: u64,
-    /// Bytes of the version that the write would replace.
+    /// Bytes that the write would free. With a promise, the version that it replaces stays.
     pub replaced: u64,
+    /// Past of the bucket, if it may not give way.
+    pub past: Option<FirmUse>,
 }
 
 /// Old versions or uploads among some of a bucket.
@@ -37,11 +40,14 @@ pub struct OldPage<T, Position> {
 }
 
 impl BucketUse {
-    /// Returns whether the quota allows so many bytes at the path. A write that adds nothing is always allowed.
+    /// Returns whether the quota allows so many bytes at the path. A write that adds nothing is always allowed,
+    /// but under a promise each write leaves a version.
     #[must_use]
     pub fn allows(self, bytes: u64) -> bool {
         let added = bytes.saturating_sub(self.replaced);
-        added == 0 || self.quota.is_none_or(|quota| self.used.saturating_add(added) <= quota)
+        let is_promised = self.past.is_some_and(|past| past.is_promised);
+        (added == 0 && !is_promised)
+            || self.quota.is_none_or(|quota| self.used.saturating_add(added) <= quota)
     }
 }
 
@@ -59,10 +65,15 @@ pub async fn bucket_use(shard: &Shard, bucket: &str, path: &str) -> Result<Optio
         if quota.is_some() && is_stale && !shard.replication.applies_log() {
             return None;
         }
-        Some(BucketUse {
-            quota,
-            used: shard.buckets.bytes_of(&bucket) + shard.uploads.bytes_of(record.id),
-            replaced: state.by_path(&path).map_or(0, |entry| entry.bytes),
+        let used = shard.buckets.bytes_of(&bucket) + shard.uploads.bytes_of(record.id);
+        let replaced = state.by_path(&path).map(|entry| entry.bytes);
+        let past = shard.buckets.firm_use(&state, &bucket);
+        Some(match past.filter(|past| past.is_promised) {
+            Some(FirmUse { bytes, .. }) => {
+                let used = used + bytes + replaced.map_or(0, |_| VERSION_BYTES);
+                BucketUse { quota, used, replaced: 0, past }
+            }
+            None => BucketUse { quota, used, replaced: replaced.unwrap_or(0), past },
         })
     });
     found.await

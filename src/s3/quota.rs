@@ -1,9 +1,11 @@
-//! Refuses a write that would take a bucket beyond its quota. Writes that commit together do not see each other.
+//! Refuses a write that would take a bucket beyond its quota, or its past beyond its room. Writes that commit together
+//! do not see each other.
 
 use super::buckets;
 use super::wire::error::{Code, Result};
 use crate::handles::bucket_limits::{BucketUse, bucket_use};
 use crate::handles::shard::Shard;
+use crate::shard::buckets::FirmUse;
 
 /// Room of a bucket that exists, for a write to one path.
 pub(super) struct Quota<'a> {
@@ -25,17 +27,11 @@ impl<'a> Quota<'a> {
 
     /// Checks that the path may get so many bytes.
     pub(super) async fn check(&self, bytes: u64) -> Result<()> {
-        if self.known.allows(bytes) {
+        if refusal(self.known, self.bucket, bytes).is_none() {
             return Ok(());
         }
         let now = Box::pin(current(self.shard, self.bucket, self.path)).await?;
-        let BucketUse { quota, used, .. } = now;
-        let message = format!(
-            "the bucket has {used} bytes in keys and open uploads, and its quota is {}; delete some, or raise it \
-             with `ringway bucket set`",
-            quota.unwrap_or_default()
-        );
-        Code::QuotaExceeded.unless(now.allows(bytes), message)
+        refusal(now, self.bucket, bytes).map_or(Ok(()), |(code, message)| code.unless(false, message))
     }
 
     /// Checks that once more, with the writes that have committed while a content arrived.
@@ -49,4 +45,33 @@ impl<'a> Quota<'a> {
 
 async fn current(shard: &Shard, bucket: &str, path: &str) -> Result<BucketUse> {
     bucket_use(shard, bucket, path).await?.ok_or_else(buckets::absent)
+}
+
+/// Returns why a bucket takes no write of so many bytes, with the remedy.
+fn refusal(room: BucketUse, bucket: &str, bytes: u64) -> Option<(Code, String)> {
+    let BucketUse { quota, used, past, .. } = room;
+    let forget = || format!("erase the old versions with `ringway bucket forget {bucket}`");
+    let shorten =
+        || format!("shorten the time with `ringway bucket set {bucket} --keep TIME`, or {}", forget());
+    if let Some(FirmUse { is_promised, refusal: Some(limit), .. }) = past {
+        let (why, remedy) = match is_promised {
+            true => ("`--keep` promises", shorten()),
+            false => ("a restore holds", format!("let the restore end, or {}", forget())),
+        };
+        let message = format!("the old versions that {why} have filled {}; {remedy}", limit.words());
+        return Some((Code::InsufficientStorage, message));
+    }
+    let quota = quota.filter(|_| !room.allows(bytes))?;
+    let message = match past.filter(|past| past.is_promised && past.bytes > 0) {
+        Some(FirmUse { bytes, .. }) => format!(
+            "the bucket has {used} bytes, of which {bytes} are old versions that `--keep` promises, and its quota is \
+             {quota}; raise it with `ringway bucket set`, {}",
+            shorten()
+        ),
+        None => format!(
+            "the bucket has {used} bytes in keys and open uploads, and its quota is {quota}; delete some, or raise it \
+             with `ringway bucket set`"
+        ),
+    };
+    Some((Code::QuotaExceeded, message))
 }

@@ -4,6 +4,8 @@
 //! Announcements are soft state. A node sends one after every change and every second, so a lost one costs only a
 //! moment.
 
+use std::rc::Rc;
+
 use super::parts::Shard;
 use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::base::wire::{Announce, Body, Class, Purpose};
@@ -26,6 +28,7 @@ impl Shard {
         if let Some(driver) = self.replication.driver() {
             driver.came_back(node);
         }
+        let lasts = Rc::new(());
         while let Ok(message) = stream.receive().await {
             let told = match message.decode() {
                 Ok(Body::Announce(told)) => told,
@@ -35,6 +38,10 @@ impl Shard {
                 }
                 Ok(Body::Suspect(told)) if told.shard == self.replica.id => {
                     self.health.suspect(told.segment);
+                    continue;
+                }
+                Ok(Body::Budget(told)) if told.shard == self.replica.id => {
+                    self.buckets.hear(node, &told, &lasts);
                     continue;
                 }
                 _ => return,
@@ -118,6 +125,7 @@ impl Shard {
     async fn send_announcements(&self, node: NodeId, stream: &Stream) {
         let mut last = None::<Announce>;
         let mut compared = None;
+        let mut told_budget = None;
         let mut due = Nanos(0);
         while !self.replica.is_stopped() {
             let changed = self.replica.changed.notified();
@@ -137,6 +145,13 @@ impl Shard {
             }
             if self.health.send_health(node, stream, &mut compared).await.is_err() {
                 return;
+            }
+            if let Some(budget) = self.buckets.announcement().filter(|now| Some(now) != told_budget.as_ref())
+            {
+                if stream.send(budget.clone()).await.is_err() {
+                    return;
+                }
+                told_budget = Some(budget);
             }
             due = due.min(Core::current().now().plus(self.interval()));
             let _either = timeout(due.since(Core::current().now()), changed).await;

@@ -46,6 +46,8 @@ impl Shard {
         let ShardOptions { delete_grace, spread, helpers, neighbours, resolver, pacer, derive_page, .. } =
             options;
         let dates = Dates::new(options.clocks);
+        let past_rules = options.past_rules;
+        let past_seat = store.space.join_board(&options.pasts, id).await.map_err(StartError::Segments)?;
         let receiving = pacer.clone();
         let neighbours = Cell::new(neighbours);
         let options =
@@ -68,6 +70,7 @@ impl Shard {
             journal,
             problems,
             reserves,
+            past_seat,
             dates,
             changed: Notify::default(),
             gate: Gate::default(),
@@ -94,7 +97,7 @@ impl Shard {
                 Rc::new(Objects::new(&replica, &proposals, &replication, &streams, &commits, &copies));
             Parts {
                 uploads: Rc::new(Uploads::new(&replica, &proposals)),
-                buckets: Rc::new(Buckets::new(&replica, &proposals)),
+                buckets: Rc::new(Buckets::new(&replica, &proposals, past_rules)),
                 replica,
                 proposals,
                 tails,
@@ -196,6 +199,7 @@ impl Shard {
     pub async fn stop(&self) {
         self.replication.land_before_stop().await;
         self.replica.stop();
+        self.replica.past_seat.leave();
         self.replication.stop();
         self.tails.wake();
         self.health.stop().await;
@@ -235,6 +239,7 @@ impl Shard {
             if replica.is_reserve_reached() {
                 replica.look_at_reserves().await;
             }
+            self.buckets.post(&replica.manifest());
             self.replication.look_at_stuck();
             self.copies.look_for_deleted();
             self.readers.review().await;

@@ -21,14 +21,14 @@
 //! | `hidden` | brings the results of compactions to a majority |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
 //! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
-//! | `buckets` | counts the objects of each bucket, and tells the trash which removals are theirs |
+//! | `buckets` | counts the keys of each bucket, and keeps its past within the budget of the voters |
 //! | `registrar` | a durable queue of changes, for engines that cannot wait for a commit |
 //!
 //! The files beside the folders join the parts. `lifecycle` builds `parts` from `options`, and starts and stops them.
 //! `reactions` passes events upwards, and `announce` tells other nodes the state of several parts.
 
 mod announce;
-mod buckets;
+pub(crate) mod buckets;
 mod commits;
 mod copies;
 mod events;

@@ -15,7 +15,7 @@ use crate::shard::readers::ChunkCache;
 use crate::shard::replica::Addresses;
 use crate::state::manifest::State;
 use crate::store::records::{QueueFileError, SessionFileError};
-use crate::store::segment::{DiskError, Store};
+use crate::store::segment::{DiskError, PastBoard, Store, TrashRules};
 use crate::uring::{Dir, Errno, WriteScheduler};
 
 /// Values that a shard is built from.
@@ -64,6 +64,10 @@ pub struct ShardOptions {
     pub problems: Problems,
     /// Clocks of the cluster's voters.
     pub clocks: Clocks,
+    /// Room that the pasts of the node's shards take.
+    pub pasts: PastBoard,
+    /// Limits of the pasts without a promise.
+    pub past_rules: TrashRules,
 }
 
 /// Reason why a shard could not begin to work.

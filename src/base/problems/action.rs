@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 
+use super::remedy::shell_word;
 use crate::base::ids::{NodeId, ShardId};
 
 /// End of advice for a node without an admin endpoint, if calls alone may not help its operator.
@@ -61,6 +62,8 @@ pub(crate) enum Action<'a> {
     RestoreMissingFiles,
     CreateBackup,
     RestoreBucket,
+    SetKeep(&'a str),
+    ForgetPast(&'a str),
     ListDeletions(ShardId),
     ConfirmDeletions,
     DiscardDeletions,
@@ -150,6 +153,8 @@ impl Action<'_> {
             Self::DeleteFile => "`ringway delete --shard N PATH`".to_owned(),
             Self::CreateBackup => "`ringway backup create DIR`".to_owned(),
             Self::RestoreBucket => "`ringway bucket restore NAME --at TIME`".to_owned(),
+            Self::SetKeep(bucket) => format!("`ringway bucket set {} --keep TIME`", shell_word(bucket)),
+            Self::ForgetPast(bucket) => format!("`ringway bucket forget {}`", shell_word(bucket)),
             Self::ListDeletions(shard) => format!("`ringway deletions list --shard {shard}`"),
             Self::ConfirmDeletions => "`ringway deletions confirm --shard N`".to_owned(),
             Self::RestoreMissingFiles | Self::DiscardDeletions => {
@@ -210,6 +215,8 @@ impl Action<'_> {
             Self::CreateBackup => "`Backups::create`".to_owned(),
             Self::Reload => "`Node::reload`".to_owned(),
             Self::RestoreBucket
+            | Self::SetKeep(_)
+            | Self::ForgetPast(_)
             | Self::ListDeletions(_)
             | Self::ConfirmDeletions
             | Self::DiscardDeletions

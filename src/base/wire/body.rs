@@ -381,6 +381,32 @@ bodies! {
         segment: SegmentId,
     }
 
+    /// Room that a holder has for the past of a shard's buckets. It counts until the next one, or the stream's end.
+    Budget {
+        /// Shard that the budget is for.
+        shard: ShardId; pad 4,
+        /// Time for which versions without a promise stay.
+        keep_nanos: u64,
+        /// Bytes that the holder has charged those versions.
+        seen_bytes: u64,
+        /// Number of those versions at the holder.
+        seen_versions: u64,
+        /// Most bytes of those versions.
+        bytes: u64,
+        /// Most of those versions.
+        versions: u64,
+        /// Most bytes of them that the disk would hold without foreign files.
+        fitting_bytes: u64,
+        /// Bytes of the shard's contents and versions at which the disk reaches its reserve.
+        capacity_bytes: u64,
+        /// Contents at which the inodes reach their reserve.
+        capacity_inodes: u64,
+        /// Most bytes that a promised past leaves to the other buckets.
+        margin_bytes: u64,
+        /// Most inodes that it leaves.
+        margin_inodes: u64,
+    }
+
     /// Step of the writer of a growing file. Its tag covers the file's bytes too, as they have no committed digest yet.
     Tail<'a> {
         /// Step that the replica takes.

@@ -4,10 +4,10 @@ use std::fmt;
 
 use crate::base::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::base::wire::body::{
-    Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
-    ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, ProposeV16, ProposeV20, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused,
-    Reset, Suspect, Tail, TailReply, Welcome,
+    Announce, Budget, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello,
+    ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
+    ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Put, PutReply, RaftRequest, RaftResponse,
+    Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
 };
 use crate::base::wire::codec::{CodecError, Reader, Writer};
 
@@ -237,6 +237,8 @@ kinds! {
     Compare(Compare<'a>) = 81, "compare", 0;
     /// Segment that arrived damaged from the peer.
     Suspect(Suspect) = 82, "suspect", 0;
+    /// Room of a holder for the past of buckets. From level 20 on.
+    Budget(Budget) = 83, "budget", 0;
 
     /// Step of the writer of a growing file.
     Tail(Tail<'a>) = 96, "tail", 0;

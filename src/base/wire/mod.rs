@@ -32,10 +32,10 @@ mod value;
 mod word;
 
 pub use body::{
-    Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
-    ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, ProposeV16, ProposeV20, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused,
-    Reset, Suspect, Tail, TailReply, Welcome,
+    Announce, Budget, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello,
+    ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
+    ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Put, PutReply, RaftRequest, RaftResponse,
+    Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
 };
 pub use codec::{CodecError, Reader, Writer, field_at};
 pub use content::AsContent;

@@ -544,6 +544,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::Announce
         | Kind::Compare
         | Kind::Suspect
+        | Kind::Budget
         | Kind::Tail
         | Kind::TailReply
         | Kind::Put

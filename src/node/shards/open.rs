@@ -227,6 +227,8 @@ async fn open_shard(
         derive_page: hooks.derive_page(),
         problems: parts.problems.clone(),
         clocks: parts.clocks.clone(),
+        pasts: parts.pasts.clone(),
+        past_rules: parts.trash.as_ref().map(|trash| trash.rules()).unwrap_or_default(),
     });
     let shard = opened.await.map_err(|error| OpenError::files(&path, error))?;
     shard.streams.spread_to(stream_cores(parts));

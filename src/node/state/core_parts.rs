@@ -27,7 +27,7 @@ use crate::shard::types::error::OpenError;
 use crate::shard::types::presence::Presences;
 use crate::state::cluster::HealthRules;
 use crate::store::blocking::digests::kernel;
-use crate::store::segment::TrashIndex;
+use crate::store::segment::{PastBoard, TrashIndex};
 use crate::uring::{Congestion, MailReceiver, MailSender, WriteScheduler, mailbox};
 
 /// Name in `status` of a core that has its own thread.
@@ -81,6 +81,8 @@ pub(crate) struct CoreParts {
     pub(crate) signs: Arc<NodeSigns>,
     /// Clocks of the cluster's voters, shared by all cores.
     pub(crate) clocks: Clocks,
+    /// Room that the pasts of the shards take.
+    pub(crate) pasts: PastBoard,
     /// Problems of the node, shared by all cores.
     pub(crate) problems: Problems,
     /// Notes on the shards that are not open, shared by all cores.
@@ -126,6 +128,7 @@ impl CoreParts {
             duties: Arc::default(),
             signs: Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), sleep_after)),
             clocks: Clocks::new(config.node),
+            pasts: PastBoard::default(),
             problems: Problems::default(),
             presences: Presences::new(config.shards),
             trash: None,

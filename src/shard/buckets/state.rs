@@ -1,76 +1,103 @@
-//! State of a shard's buckets, and the part of it that the trash needs.
+//! State of a shard's buckets: their sizes, and the budgets for their past.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::table::{Size, Table, below};
-use crate::base::broken::{self, Broken};
-use crate::base::buckets::{BUCKET_SETTINGS, DELETED_BUCKET, KEEP_LABEL, Life, Stamp};
-use crate::base::ids::{LogIndex, Nanos};
-use crate::base::limits::PROPOSE_TIMEOUT;
+use super::budget::{Budget, Told};
+use super::migrate::Notes;
+use super::promise::{FirmPast, PastLimit};
+use super::surplus::{gives_way, yielding};
+use super::table::{Size, Table};
+use super::voices::Voices;
+use crate::base::buckets::{BUCKET_SETTINGS, QUOTA_LABEL};
+use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use crate::base::problems::ProblemReporter;
+use crate::base::wire;
 use crate::shard::replica::{Proposals, Replica};
 use crate::state::manifest::{Changes, Entry, State};
-use crate::store::segment::Past;
-use crate::uring::{Core, Priority};
+use crate::store::segment::{Past, TrashRules};
+use crate::uring::{Core, Notify, Priority, Room};
 
-/// Pause between two looks whether the log has its time.
-const PAUSE: Nanos = Nanos::from_millis(250);
-
-/// Owner of the sizes of a shard's buckets.
+/// Owner of the sizes of a shard's buckets, and of the room of their past.
 pub struct Buckets {
-    replica: Rc<Replica>,
-    proposals: Rc<Proposals>,
-    table: RefCell<Table>,
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    pub(super) rules: TrashRules,
+    pub(super) table: RefCell<Table>,
     is_following: Cell<bool>,
-    /// Entry after which a start has applied only entries without a command, before the manifest was first read.
-    passed_after: Cell<Option<LogIndex>>,
-    /// Whether the shard has had a bucket. Only then does the trash keep ranges.
-    is_used: Cell<bool>,
-    /// Era and time of the log after the last entry, if it has a time.
-    time: Cell<Option<(u64, u64)>>,
-    is_dating: Cell<bool>,
+    notes: Rc<Notes>,
+    /// Whether the tasks run, which only a shard with buckets needs.
+    is_reviewed: Cell<bool>,
+    pub(super) voices: RefCell<Voices>,
+    pub(super) own_budget: Cell<Option<Budget>>,
+    /// Charge of the pasts that give way, at the last review.
+    pub(super) yielding: Cell<Room>,
+    /// Time from which on the past has exceeded this node's budget, and not that of the voters.
+    pub(super) outvoted_since: Cell<Option<Nanos>>,
+    pub(super) leaving: RefCell<VecDeque<Leaving>>,
+    /// Index of the last tick, and the time at which this node has applied it.
+    pub(super) ticked: Cell<(u64, Nanos)>,
+    /// Whether a start or a snapshot may have lost running time since that tick.
+    pub(super) may_lack_time: Cell<bool>,
+    /// Notified when a budget has arrived or has been made.
+    pub(super) budgeted: Notify,
+    pub(super) problems: ProblemReporter,
+}
+
+/// Versions that one entry has forgotten. Their files go after the grace time.
+pub(super) struct Leaving {
+    pub(super) last: SegmentId,
+    pub(super) room: Room,
+    pub(super) since: Nanos,
+}
+
+/// Past of a bucket that may not give way, as a put meets it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FirmUse {
+    /// Whether `--keep` promises the versions. Otherwise a restore holds them.
+    pub is_promised: bool,
+    /// Bytes that the versions are charged.
+    pub bytes: u64,
+    /// Limit for which the bucket takes no put.
+    pub refusal: Option<PastLimit>,
 }
 
 impl Buckets {
-    pub(crate) fn new(replica: &Rc<Replica>, proposals: &Rc<Proposals>) -> Self {
+    pub(crate) fn new(replica: &Rc<Replica>, proposals: &Rc<Proposals>, rules: TrashRules) -> Self {
         Self {
             replica: Rc::clone(replica),
             proposals: Rc::clone(proposals),
+            rules,
             table: RefCell::default(),
             is_following: Cell::default(),
-            passed_after: Cell::default(),
-            is_used: Cell::default(),
-            time: Cell::default(),
-            is_dating: Cell::default(),
+            notes: Rc::new(Notes::new(replica, proposals)),
+            is_reviewed: Cell::default(),
+            voices: RefCell::default(),
+            own_budget: Cell::default(),
+            yielding: Cell::default(),
+            outvoted_since: Cell::default(),
+            leaving: RefCell::default(),
+            ticked: Cell::default(),
+            may_lack_time: Cell::new(true),
+            budgeted: Notify::default(),
+            problems: replica.problems.reporter(),
         }
     }
 
     /// Begins with the manifest of a start, unless the start has applied entries.
     pub(crate) fn start(self: &Rc<Self>, state: &State) {
         if !self.is_following.get() {
-            let from = self.passed_after.get().unwrap_or(state.applied());
-            self.follow(state);
-            self.cover(from, state.applied());
+            self.count_anew(state);
+            self.notes.follow(state, &self.table.borrow(), true);
         }
-        let store = self.replica.store.clone();
-        // No start applies the entries of a snapshot again, so their notes are flushed first.
-        self.replica.group().before_snapshot(Rc::new(move || {
-            let store = store.clone();
-            Box::pin(async move {
-                if !broken::is(Broken::NotesOutrun) {
-                    store.trash.save_history().await;
-                }
-            })
-        }));
+        self.notes.save_before_snapshots();
     }
 
-    /// Reads the manifest of a snapshot. The entries before it stay a gap in the notes.
+    /// Reads the manifest of a snapshot.
     pub(crate) fn follow(self: &Rc<Self>, state: &State) {
-        self.passed_after.set(None);
         self.count_anew(state);
-        self.note_time(state, true);
-        self.cover(state.applied(), state.applied());
+        self.notes.follow(state, &self.table.borrow(), false);
     }
 
     /// Notes the changes of an entry, before the trash gets its removals.
@@ -79,38 +106,42 @@ impl Buckets {
         if is_first {
             self.count_anew(state);
         }
+        let stored = self.table.borrow().stored;
         self.table.borrow_mut().apply(changes, state, is_first);
-        let was_used = self.is_used.replace(self.is_used.get() || self.table.borrow().has_any());
-        let is_setting = |entry: &Rc<Entry>| entry.path().as_str().starts_with(BUCKET_SETTINGS);
-        self.note_time(state, is_first || !was_used || changes.came().chain(changes.went()).any(is_setting));
+        self.notes.note(changes, state, &self.table.borrow(), is_first);
+        self.note_state(state);
+        if !self.is_reviewed.get() {
+            return;
+        }
+        let freed = stored.less(self.table.borrow().stored);
+        if let Some(last) = changes.went().last().filter(|_| freed != Room::default()) {
+            self.note_leaving(last.id, freed);
+        }
+        // A put that follows a deletion on a full disk has to know that room is coming.
+        if changes.went().next().is_some() && self.replica.is_reserve_reached() {
+            self.post(state);
+        }
     }
 
     /// Notes that the trash has got all removals of an entry.
     pub(crate) fn note_applied(&self, index: LogIndex) {
-        let from = self.passed_after.take().unwrap_or(LogIndex(index.0.saturating_sub(1)));
-        if self.is_following.get() {
-            self.cover(from, index);
-        } else {
-            self.passed_after.set(Some(from));
-        }
+        self.notes.note_applied(index, self.is_following.get());
     }
 
-    /// Lets the log get a time, if it has buckets. Otherwise the first write after an upgrade or a recovery could not
-    /// be undone.
-    fn date_soon(self: &Rc<Self>) {
-        if self.lacks_time() && !self.is_dating.replace(true) {
-            self.replica.spawn(Priority::Bulk, Rc::clone(self).date());
-        }
+    /// Notes the budget that a member has announced. It counts until the last clone of `stream` is dropped.
+    pub(crate) fn hear(&self, node: NodeId, told: &wire::Budget, stream: &Rc<()>) {
+        self.voices.borrow_mut().hear(node, Budget::of_frame(told), stream);
+        self.budgeted.notify();
+    }
+
+    /// Returns the budget that this node announces, once every member reads that frame.
+    pub(crate) fn announcement(&self) -> Option<wire::Budget> {
+        self.own_budget.get().map(|budget| budget.frame(self.replica.id))
     }
 
     /// Returns the place in the past of a segment that the entry at this index has removed.
     pub(crate) fn past_of(&self, entry: &Entry, index: LogIndex) -> Past {
-        match self.time.get().filter(|_| self.table.borrow().had(entry)) {
-            Some((era, time)) => {
-                Past::Dated(Life { era, began: entry.dated_at.0, ended: Stamp { index: index.0, time } })
-            }
-            None => Past::None,
-        }
+        if self.table.borrow().had(entry) { self.notes.past_of(entry, index) } else { Past::None }
     }
 
     /// Returns the place of a segment that a snapshot has removed. Call this before `follow`.
@@ -123,54 +154,72 @@ impl Buckets {
         self.table.borrow().sizes.iter().map(|(name, size)| (name.to_string(), *size)).collect()
     }
 
+    /// Returns each bucket that has versions, with the bytes that they are charged. Their number counts as inodes.
+    pub fn pasts(&self) -> Vec<(String, Room)> {
+        self.table.borrow().pasts.iter().map(|(name, past)| (name.to_string(), *past)).collect()
+    }
+
     /// Returns the bytes of a bucket's keys.
     pub(crate) fn bytes_of(&self, bucket: &str) -> u64 {
         self.table.borrow().sizes.get(bucket).map_or(0, |size| size.bytes)
     }
 
-    fn count_anew(&self, state: &State) {
+    /// Returns the past of a bucket, if a promise or a hold keeps it.
+    pub fn firm_use(&self, state: &State, bucket: &str) -> Option<FirmUse> {
+        let past = self.firm_past(state, bucket)?;
+        let refusal = past.refusal().filter(|_| past.charge.inodes > 0);
+        Some(FirmUse { is_promised: past.is_promised, bytes: past.charge.bytes, refusal })
+    }
+
+    pub(super) fn firm_past(&self, state: &State, bucket: &str) -> Option<FirmPast> {
+        if state.switched().is_none() || gives_way(state, bucket) {
+            return None;
+        }
+        let table = self.table.borrow();
+        let is_promised = state.keep_of(bucket).is_some_and(|keep| keep.0 > 0);
+        let settings = state.by_path(&format!("{BUCKET_SETTINGS}{bucket}")).filter(|_| is_promised);
+        let quota = settings.and_then(|settings| settings.label(QUOTA_LABEL)?.parse::<u64>().ok());
+        Some(FirmPast {
+            charge: table.pasts.get(bucket).copied().unwrap_or_default(),
+            is_promised,
+            below_quota: quota.map(|quota| quota.saturating_sub(self.bytes_of(bucket))),
+            stored: table.stored,
+            firm_entries: (state.len() as u64).saturating_sub(self.yielding.get().inodes),
+            budget: self.agreed_budget(),
+        })
+    }
+
+    /// Returns the budget of the voters.
+    pub(super) fn agreed_budget(&self) -> Option<Budget> {
+        let now = Core::current().now();
+        let voices = self.voices.borrow();
+        Budget::agreed(&self.replica.opened_group()?.voter_sets(), self.yielding.get(), |node| {
+            match node == self.replica.node {
+                true => self.own_budget.get().map_or(Told::NotYet, Told::Budget),
+                false => voices.told(node, now),
+            }
+        })
+    }
+
+    fn count_anew(self: &Rc<Self>, state: &State) {
         self.is_following.set(true);
-        let table = Table::of(state);
-        let has_deleted = state.labelled(DELETED_BUCKET, "", None).next().is_some();
-        self.is_used.set(self.is_used.get() || table.has_any() || has_deleted);
-        self.table.replace(table);
+        self.table.replace(Table::of(state));
+        self.yielding.set(yielding(state, &self.table.borrow()));
+        self.may_lack_time.set(true);
+        self.note_state(state);
     }
 
-    /// Takes the time of a state. Tells the trash the settings if they may have changed, or another era has begun.
-    fn note_time(self: &Rc<Self>, state: &State, has_settings: bool) {
-        if !self.is_used.get() {
-            return;
+    /// Notes a tick, and begins the tasks with the first bucket.
+    fn note_state(self: &Rc<Self>, state: &State) {
+        let (tick, _) = state.last_tick();
+        if self.ticked.get().0 != tick.index {
+            self.ticked.set((tick.index, Core::current().now()));
         }
-        let time = state.clock().map(|clock| (clock.era.time, clock.now));
-        let era_before = self.time.replace(time).map(|(era, _)| era);
-        match time {
-            None => self.date_soon(),
-            Some((era, _)) if has_settings || era_before != Some(era) => {
-                let keeps = below(state, BUCKET_SETTINGS)
-                    .filter_map(|(name, entry)| Some((name, entry.label(KEEP_LABEL)?.parse().ok()?)));
-                self.replica.store.trash.set_keeps(era, state.applied().0, &BTreeMap::from_iter(keeps));
-            }
-            Some(_) => {}
+        let has_buckets = || self.table.borrow().has_any() || !self.table.borrow().pasts.is_empty();
+        if !self.is_reviewed.get() && has_buckets() {
+            self.is_reviewed.set(true);
+            self.replica.spawn(Priority::Bulk, Rc::clone(self).review_forever());
+            self.replica.spawn(Priority::Bulk, Rc::clone(self).tick_forever());
         }
-    }
-
-    fn cover(&self, from: LogIndex, to: LogIndex) {
-        if let Some((era, time)) = self.time.get() {
-            self.replica.store.trash.cover_in_trash(era, Stamp { index: from.0, time }, to.0);
-        }
-    }
-
-    fn lacks_time(&self) -> bool {
-        self.time.get().is_none() && self.table.borrow().has_any()
-    }
-
-    async fn date(self: Rc<Self>) {
-        while !self.replica.stops_within(PAUSE).await && self.lacks_time() {
-            if self.replica.group().leader() == Some(self.replica.node) {
-                // Any entry will do, and this one needs neither a session nor a lease.
-                let _repeated = self.proposals.sweep(Core::current().now().plus(PROPOSE_TIMEOUT)).await;
-            }
-        }
-        self.is_dating.set(false);
     }
 }

@@ -18,7 +18,7 @@ use crate::raft::Group;
 use crate::shard::migrate::Gate;
 use crate::shard::types::change::ChangeError;
 use crate::state::manifest::{Entry, State};
-use crate::store::segment::{RelativePath, Store, Want};
+use crate::store::segment::{PastSeat, RelativePath, Store, Want};
 use crate::uring::{Dir, Notify, timeout, yield_now};
 
 /// Addresses of the nodes. All shards of a core share them, and the cluster group keeps them up to date.
@@ -39,6 +39,8 @@ pub struct Replica {
     pub(crate) journal: Dir,
     pub(crate) problems: Problems,
     pub(crate) reserves: Reserves,
+    /// Place of the shard among those whose pasts share its disk.
+    pub(crate) past_seat: Rc<PastSeat>,
     pub(crate) dates: Dates,
     /// Notified after every change that a task may wait for: watermarks, announcements, roles.
     pub(crate) changed: Notify,

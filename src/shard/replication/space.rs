@@ -14,6 +14,9 @@ use crate::uring::{Core, Grant, Reach, Room};
 
 /// Time for which a file that did not fit makes the node count as full. The file is tried again before that.
 const REFUSAL_LASTS: Nanos = Nanos::from_secs(3);
+/// Longest time in which a past gives way on a full disk, and the pause between two looks for that.
+const PAST_GIVES_WAY: Nanos = Nanos::from_secs(6);
+const PAST_LOOK: Nanos = Nanos::from_millis(50);
 
 /// Room for the small contents of a batch, as files and in the log.
 pub(crate) type Grants<'a> = (Option<Grant<'a>>, Grant<'a>);
@@ -95,8 +98,22 @@ impl Replication {
         })
     }
 
+    /// Waits while a disk is full, and a past is about to give way.
+    async fn wait_for_past(&self) {
+        let until = Core::current().now().plus(PAST_GIVES_WAY);
+        while self.lacks_space() && self.replica.past_seat.gives_way() && Core::current().now() < until {
+            if self.replica.stops_within(PAST_LOOK).await {
+                return;
+            }
+            self.replica.look_at_reserves().await;
+        }
+    }
+
     /// Grants room for the files of a batch, of which the log carries so many bytes.
     pub(crate) async fn admit_puts(&self, files: Room, logged: u64) -> Result<Grants<'_>, FullDisks> {
+        if self.lacks_space() {
+            Box::pin(self.wait_for_past()).await;
+        }
         // These files are committed, and will take their room.
         let waiting = self.waiting_in_log() as u64;
         let waiting = Room { bytes: waiting * INLINE_FILE_BYTES_MAX, inodes: waiting };

@@ -62,6 +62,8 @@ pub use inline::{CommandV7, InlineFile};
 pub use install::{Installer, SnapshotError};
 pub use objects::{CommandV13, RENAME_REASON};
 pub use outcome::{Outcome, Reason, Refusal};
+#[cfg(test)]
+pub(crate) use past::TestLog;
 pub use past::{Ages, CommandV20, FORGOTTEN_MAX, Forget, HOLD_LASTS, Kept, TICK_GAP_MAX, VERSIONS_PREFIX};
 pub use path::{PUTS_FOLDER, PathError, RESERVED_COMPONENT, SafePath, hidden_path, is_below_puts, is_hidden};
 pub use receipt::{BatchName, CommandV9};

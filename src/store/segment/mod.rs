@@ -155,7 +155,8 @@ pub use registration::pin::{DigestError, Digested, PinError};
 pub use removal::Removal;
 pub use removal::remove::Gone;
 pub use reuse::share::{Shared, Sharing, Spare};
-pub use space::Space;
+pub use space::{PastBoard, Space};
+pub(crate) use space::{PastSeat, PastUse};
 pub use staging::StagingArea;
 pub use staging::error::{BeginError, CheckpointError, LinkError, WriteError};
 pub use staging::handle::{StagingHandle, VerifiedChunk, WithBuffer};
@@ -166,6 +167,7 @@ pub use staging::whole::WholeSegment;
 pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use step::Step;
 pub use store::{Parts, Store};
+pub(crate) use trash::fair_share;
 pub use trash::{
     Past, ShardTrash, TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState,
     TrashStatus,

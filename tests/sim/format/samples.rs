@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use ringway::status::{GroupId, Incarnation, StreamId};
 use ringway::wire::{
-    Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch,
-    FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
+    Announce, Body, Budget, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope,
+    Fetch, FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
     ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Purpose, Put, PutAnswer,
     PutReply, PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail,
     TailAnswer, TailReply, TailStep, Text, Welcome,
@@ -154,7 +154,25 @@ fn soft() -> Vec<Sample> {
         summary: b"own",
     };
     let suspect = Suspect { shard: ShardId(4), segment: SegmentId { index: LogIndex(100), ordinal: 2 } };
-    vec![sample(5, 7, 17, announce), sample(5, 7, 18, compare), sample(5, 7, 19, suspect)]
+    let budget = Budget {
+        shard: ShardId(4),
+        keep_nanos: 86_400_000_000_000,
+        seen_bytes: 8192,
+        seen_versions: 1,
+        bytes: 1_073_741_824,
+        versions: 1_000_000,
+        fitting_bytes: 4_294_967_296,
+        capacity_bytes: 8_589_934_592,
+        capacity_inodes: 600_000,
+        margin_bytes: 1_073_741_824,
+        margin_inodes: 65_536,
+    };
+    vec![
+        sample(5, 7, 17, announce),
+        sample(5, 7, 18, compare),
+        sample(5, 7, 19, suspect),
+        sample(5, 7, 20, budget),
+    ]
 }
 
 fn tail() -> Vec<Sample> {

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use ringway::status::{GroupId, Incarnation};
 use ringway::wire::{
-    Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused,
-    Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3,
-    ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Purpose, Put, PutAnswer, PutReply,
-    PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
-    TailReply, TailStep, Text, Welcome,
+    Announce, Body, Budget, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch,
+    FetchRefused, Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
+    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, ProposeV20, Purpose, Put, PutAnswer,
+    PutReply, PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail,
+    TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 use ringway::{ClusterId, Digest, LogIndex, NodeId, SegmentId, ShardId};
 
@@ -79,6 +79,20 @@ impl Bodies {
             }
             Kind::Announce => announce(chance).into(),
             Kind::Compare => self.compare(chance).into(),
+            Kind::Budget => Budget {
+                shard: ShardId(chance.u32()),
+                keep_nanos: chance.u64(),
+                seen_bytes: chance.u64(),
+                seen_versions: chance.u64(),
+                bytes: chance.u64(),
+                versions: chance.u64(),
+                fitting_bytes: chance.u64(),
+                capacity_bytes: chance.u64(),
+                capacity_inodes: chance.u64(),
+                margin_bytes: chance.u64(),
+                margin_inodes: chance.u64(),
+            }
+            .into(),
             Kind::Suspect => Suspect { shard: ShardId(chance.u32()), segment: segment(chance) }.into(),
             Kind::Tail => self.tail(chance).into(),
             Kind::TailReply => self.tail_reply(chance).into(),

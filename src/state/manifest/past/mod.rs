@@ -16,6 +16,8 @@ mod forget;
 mod keep;
 mod record;
 mod state;
+#[cfg(test)]
+mod test_log;
 mod version;
 
 pub use command::{CommandV20, Forget};
@@ -23,4 +25,6 @@ pub use forget::{FORGOTTEN_MAX, HOLD_LASTS};
 pub(super) use record::{ArchivedKeptRecord, ArchivedPastPart, FrozenPast, KeptRecord, PastPart, PastRecord};
 pub(super) use state::Past;
 pub use state::{Ages, TICK_GAP_MAX};
+#[cfg(test)]
+pub(crate) use test_log::TestLog;
 pub use version::{Kept, VERSIONS_PREFIX};

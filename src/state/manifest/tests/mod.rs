@@ -6,6 +6,7 @@ mod differences;
 mod fences;
 mod growing;
 mod objects;
+mod past;
 mod properties;
 mod receipts;
 mod snapshots;

@@ -4,8 +4,9 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
+use super::pasts::{PastBoard, PastSeat};
 use crate::base::broken::{self, Broken};
-use crate::base::ids::Nanos;
+use crate::base::ids::{Nanos, ShardId};
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::trash::ShardTrash;
 use crate::uring::{self, Dir, Errno, Grant, Reach, Reserve, Room, sleep};
@@ -13,6 +14,8 @@ use crate::uring::{self, Dir, Errno, Grant, Reach, Reserve, Room, sleep};
 /// Number of checks for space that the trash has freed before a write is refused, and the pause before each.
 const TRASH_LOOKS: u32 = 10;
 const TRASH_PAUSE: Nanos = Nanos::from_millis(100);
+/// Number of such checks while a past gives way. That takes the budgets of a majority, a tick and the grace time.
+const PAST_LOOKS: u32 = 60;
 
 /// Room for new data.
 pub struct Space {
@@ -21,11 +24,12 @@ pub struct Space {
     folder: Dir,
     /// Reserve of the file system, if the store keeps it.
     reserve: OnceCell<Rc<Reserve>>,
+    past_seat: OnceCell<Rc<PastSeat>>,
 }
 
 impl Space {
     pub(in crate::store::segment) fn new(trash: &Rc<ShardTrash>, folder: Dir) -> Self {
-        Self { trash: Rc::clone(trash), folder, reserve: OnceCell::default() }
+        Self { trash: Rc::clone(trash), folder, reserve: OnceCell::default(), past_seat: OnceCell::default() }
     }
 
     /// Returns the number of free bytes on the file system.
@@ -55,6 +59,16 @@ impl Space {
         }
     }
 
+    /// Lets the pasts of the node's shards give way to writes from now on, and returns the shard's place among them.
+    pub(crate) async fn join_board(
+        &self,
+        board: &PastBoard,
+        shard: ShardId,
+    ) -> Result<Rc<PastSeat>, DiskError> {
+        let device = self.folder.stat().await.map_err(failed(Doing::Stat, "staging"))?.device;
+        Ok(Rc::clone(self.past_seat.get_or_init(|| Rc::new(board.seat(shard, device)))))
+    }
+
     /// Returns whether so many bytes would fit after all that gives way to them. The question frees nothing.
     pub async fn could_hold(&self, bytes: u64, reach: Reach) -> bool {
         let Some(reserve) = self.reserve.get() else { return true };
@@ -66,7 +80,8 @@ impl Space {
     /// Returns the bytes of stored data that would give way to a write.
     #[must_use]
     pub fn yielding_bytes(&self, reach: Reach) -> u64 {
-        self.trash.yielding_bytes(reach)
+        let of_pasts = self.past_seat.get().map_or(0, |seat| seat.yielding().bytes);
+        self.trash.yielding_bytes(reach).saturating_add(of_pasts)
     }
 
     async fn grant_from_trash<'a>(
@@ -75,8 +90,10 @@ impl Space {
         need: Room,
         reach: Reach,
     ) -> Result<Grant<'a>, Errno> {
-        for _ in 0..TRASH_LOOKS {
-            if !self.trash.ask_trash_for(need.bytes, reach) {
+        for look in 0..PAST_LOOKS {
+            let pasts = self.past_seat.get().filter(|seat| seat.gives_way());
+            pasts.into_iter().for_each(|seat| seat.want(need));
+            if !(look < TRASH_LOOKS && self.trash.ask_trash_for(need.bytes, reach)) && pasts.is_none() {
                 break;
             }
             sleep(TRASH_PAUSE).await;

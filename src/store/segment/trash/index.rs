@@ -170,6 +170,11 @@ impl TrashIndex {
         self.lock().devices.get(&device).map_or(0, |device| device.room.bytes)
     }
 
+    /// Returns the limits of the trash, which the pasts of the buckets have too.
+    pub(crate) fn rules(&self) -> TrashRules {
+        self.lock().rules.clone()
+    }
+
     /// Returns whether the trash takes files.
     #[must_use]
     pub fn keeps_files(&self) -> bool {

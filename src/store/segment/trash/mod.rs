@@ -37,3 +37,4 @@ pub use index::{TrashIndex, TrashState};
 pub use note::{Past, TrashCause, TrashNote};
 pub use removal::ShardTrash;
 pub use rules::{TrashRules, TrashStatus};
+pub(crate) use surplus::fair_share;

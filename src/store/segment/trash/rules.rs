@@ -16,7 +16,8 @@ pub struct TrashRules {
     pub free_percent: u8,
     /// Largest size on each file system, in bytes. By default only `max_percent` limits the size.
     pub max_bytes: u64,
-    /// Largest number of files on each file system. The default is 500,000. A file takes about 300 bytes of memory.
+    /// Largest number of files on each file system. The default is a million. A file takes about 300 bytes of memory.
+    /// As many old versions of buckets without a promise stay, each with about 800 bytes.
     pub max_files: usize,
     /// Shards whose directories an engine on this node owns. While this node answers, other nodes do not restore files
     /// into these shards, because the engine could not delete those files later.
@@ -31,7 +32,7 @@ impl Default for TrashRules {
             max_percent: 10,
             free_percent: 10,
             max_bytes: u64::MAX,
-            max_files: 500_000,
+            max_files: 1_000_000,
             watched: Vec::new(),
         }
     }

@@ -227,7 +227,7 @@ impl Table {
 }
 
 /// Returns the most that one group keeps of a limit beside groups of these sizes, if the largest gives way first.
-pub(super) fn fair_share(limit: u64, mut others: Vec<u64>) -> u64 {
+pub(crate) fn fair_share(limit: u64, mut others: Vec<u64>) -> u64 {
     others.sort_unstable();
     let mut rest = limit;
     for (at, size) in others.iter().enumerate() {
