@@ -53,15 +53,15 @@ fn a_minority_of_wrong_clocks_never_puts_the_agreed_time_ahead_and_behind_by_one
     const DELAY_MAX: u64 = 50 * Nanos::MILLISECOND.0;
     for seed in 0..500 {
         let mut chance = Chance(seed);
-        let count = 3 + chance.below(5) as usize;
+        let count = 3 + chance.below(5);
         let mut voters = Voters::new(vec![0; count]);
         for _ in 0..20 {
             voters.errors.fill(0);
             for _ in 0..(count - 1) / 2 {
-                voters.errors[chance.below(count as u64) as usize] = chance.one_of(&ERRORS);
+                voters.errors[chance.below(count)] = chance.one_of(&ERRORS);
             }
-            voters.ask(1..count, || chance.below(DELAY_MAX));
-            voters.steady += chance.below(2 * SECOND);
+            voters.ask(1..count, || chance.u64() % DELAY_MAX);
+            voters.steady += chance.u64() % (2 * SECOND);
             let lead = voters.lead().expect("a majority is right");
             let behind_max = if voters.errors[0] == 0 { 0 } else { DELAY_MAX.cast_signed() };
             assert!((-behind_max..=0).contains(&lead), "seed {seed}: {lead}, {:?}", voters.errors);

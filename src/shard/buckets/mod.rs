@@ -19,6 +19,5 @@ mod tests;
 mod ticks;
 mod voices;
 
-pub use promise::PastLimit;
 pub use state::{Buckets, FirmUse};
 pub(crate) use table::VERSION_BYTES;

@@ -55,7 +55,7 @@ fn the_time_of_the_log_and_of_each_entry_outlasts_a_snapshot() {
             let command = some_command(&mut chance, round).encode();
             // The first entries are from below level 17, and the leaders' clocks differ by up to three seconds.
             let reading = (round > 100).then(|| UnixNanos((round + chance.below(4)) * 1_000_000_000));
-            state.dated(LogIndex(round), reading, |state| state.apply(LogIndex(round), &command));
+            state.dated(LogIndex(round), reading, false, |state| state.apply(LogIndex(round), &command));
         }
         let installed = install(&parts(&mut state, 500)).expect("our own");
         assert!(state.clock().is_some_and(|clock| !clock.setbacks.is_empty()), "seed {seed}");
