@@ -92,7 +92,8 @@ impl Buckets {
         replica.past_seat.yielding() != Room::default() && space.is_some_and(is_near)
     }
 
-    fn past_use(&self, state: &State) -> PastUse {
+    /// Returns what the shard takes on a disk.
+    pub(crate) fn past_use(&self, state: &State) -> PastUse {
         let table = self.table.borrow();
         let yielding = yielding(state, &table);
         self.yielding.set(yielding);

@@ -197,7 +197,8 @@ async fn own_space(control: &Control) -> Result<Spaces, NoAnswer> {
     let trashed = read_core(&control.parts.cores[0], trash).await?;
     let (total, available) =
         control.duties.root.space().await.map_or((0, 0), |space| (space.total, space.available));
-    let used = total.saturating_sub(available).saturating_sub(trashed);
+    let yielding = trashed + control.parts.pasts.yielding_bytes_on(device);
+    let used = total.saturating_sub(available).saturating_sub(yielding);
     let disk = Disk { total, used, apart: config.segments.keys().copied().collect() };
     Ok(Spaces { disks: vec![(config.node, disk)], sizes })
 }
@@ -206,8 +207,8 @@ fn shard_sizes(node: &CoreNode) -> Vec<(ShardId, u64)> {
     let size = |shard: Shard| {
         let manifest = shard.replica.manifest();
         // The folder counts as a file, so an empty shard differs from one that is not open.
-        let files = manifest.len() as u64 + 1;
-        (shard.id(), manifest.bytes_total().saturating_add(files * FILE_BYTES))
+        let files = manifest.live_len() as u64 + 1;
+        (shard.id(), shard.buckets.past_use(&manifest).firm_bytes.saturating_add(files * FILE_BYTES))
     };
     node.shards.values().map(size).collect()
 }

@@ -50,6 +50,12 @@ struct Row {
 }
 
 impl PastBoard {
+    /// Returns the bytes that the pasts on a file system would free for a write.
+    pub(crate) fn yielding_bytes_on(&self, device: u64) -> u64 {
+        let rows = self.0.lock();
+        rows.values().filter(|row| row.device == device).map(|row| row.used.yielding.bytes).sum()
+    }
+
     /// Returns the place of a shard whose files are on this file system.
     pub(crate) fn seat(&self, shard: ShardId, device: u64) -> PastSeat {
         PastSeat { board: self.clone(), shard, device }
