@@ -1,7 +1,9 @@
-//! Tests of one store for several teams: the cluster's `keys`, `quotas`, `expiry`, and `space` that grows.
+//! Tests of one store for several teams: the cluster's `keys`, `quotas`, `promises`, `expiry`, and `space` that grows.
 
 mod expiry;
 mod keys;
+#[cfg(feature = "all-tests")]
+mod promises;
 mod quotas;
 #[cfg(feature = "all-tests")]
 mod space;

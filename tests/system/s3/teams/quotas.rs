@@ -58,7 +58,7 @@ fn a_bucket_at_its_quota_refuses_every_way_to_grow_and_no_way_to_shrink() {
     store.done(1, &complete, &parts);
     store.put(1, "other/b", 5, 200_000);
 
-    store.told(1, "bucket set data --quota 1kB");
+    store.told(1, "bucket set data --quota 1kB --keep off --yes");
     store.put(1, "data/a", 6, 60_000);
     store.remove(1, "data");
     store.done(1, "PUT /data", b"");
