@@ -4,12 +4,12 @@
 //!    confirmed its drafts.
 //! 3. `plan` prepares the operations, and `commits` finishes the batch as any other.
 //!
-//! `clock` has the time of new objects, and `compaction` brings the results of a compaction to a majority first.
+//! `compaction` brings the results of a compaction to a majority first. `migrate` dates objects before the switch.
 
-mod clock;
 mod commit;
 mod compaction;
 mod landed;
+mod migrate;
 mod plan;
 mod state;
 mod streamed;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
 
-use super::clock::following;
+use super::migrate::following;
 use crate::base::ids::{Digest, SegmentId, UnixNanos};
 use crate::shard::commits::{FileError, Pending, check_path, registration};
 use crate::shard::growing::TAIL_LABEL;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use super::clock::WritersClock;
+use super::migrate::WritersClock;
 use crate::base::limits::PUT_BYTES_WAITING_MAX;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
