@@ -62,6 +62,12 @@ pub enum Broken {
     OwnClockTrusted,
     /// The entries of a clock that has jumped and come back count at their dates.
     ReturnUnnoticed,
+    /// A leader dates its first entries before the voters have told their time.
+    ReadingsNotAwaited,
+    /// The time of a log follows a fall at once.
+    FallFollowed,
+    /// A jump of a sole voter's clock counts for the age of keys.
+    JumpsAge,
     /// A registrar does not ask for the outcome of proposals that an earlier process sent, and treats them as never
     /// applied.
     AskedAgain,

@@ -10,7 +10,6 @@ use crate::node::calls::read::Scope;
 use crate::shard::buckets::{FirmUse, VERSION_BYTES};
 use crate::shard::types::error::LocateError;
 use crate::shard::types::upload_record::UploadRecord;
-use crate::state::manifest::Entry;
 
 /// Entries that one page looks at. The shard's core does nothing else meanwhile.
 const LOOKS_MAX: usize = 4096;
@@ -28,6 +27,15 @@ pub struct BucketUse {
     pub replaced: u64,
     /// Past of the bucket, if it may not give way.
     pub past: Option<FirmUse>,
+}
+
+/// Last time of a write that is old.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Cutoff {
+    /// Agreed time from which the other one was derived.
+    pub present: UnixNanos,
+    /// Time of that write.
+    pub until: UnixNanos,
 }
 
 /// Old versions or uploads among some of a bucket.
@@ -99,13 +107,14 @@ pub async fn old_versions(
     shard: &Shard,
     prefix: String,
     from: String,
-    until: UnixNanos,
+    cutoff: Cutoff,
 ) -> Result<OldPage<(String, SegmentId), String>, LocateError> {
     let page = look(shard, move |shard| {
         let state = shard.replica.manifest();
+        let written_at = shard.replica.ages_from(&state, cutoff.present);
         let entries = state.by_path(&from).into_iter().chain(state.after_path(Some(&from)));
         let mut entries = entries.take_while(|entry| entry.path().as_str().starts_with(&prefix));
-        let old = entries.by_ref().take(LOOKS_MAX).filter(|entry| written_at(entry) <= until);
+        let old = entries.by_ref().take(LOOKS_MAX).filter(|entry| written_at(entry) <= cutoff.until);
         let found = old.take(FOUND_MAX).map(|entry| (entry.path().as_str().to_owned(), entry.id)).collect();
         OldPage { found, next: entries.next().map(|entry| entry.path().as_str().to_owned()) }
     });
@@ -118,23 +127,18 @@ pub async fn old_uploads(
     owner: SegmentId,
     prefix: String,
     from: (String, String),
-    until: UnixNanos,
+    cutoff: Cutoff,
 ) -> Result<OldPage<UploadRecord, (String, String)>, LocateError> {
     let page = look(shard, move |shard| {
         let state = shard.replica.manifest();
+        let written_at = shard.replica.ages_from(&state, cutoff.present);
         let mut found = shard.uploads.list(owner, from.0, from.1, FOUND_MAX + 1);
         found.retain(|upload| upload.key.starts_with(&prefix));
         let next = found.split_off(found.len().min(FOUND_MAX)).pop().map(|upload| (upload.key, upload.name));
         found.retain(|upload| {
-            state.by_path(&upload.path(None)).is_some_and(|entry| written_at(entry) <= until)
+            state.by_path(&upload.path(None)).is_some_and(|entry| written_at(entry) <= cutoff.until)
         });
         OldPage { found, next }
     });
     page.await
-}
-
-/// Returns the latest time that the writer or the leader has given a version. So one clock that is behind ages no
-/// object, and a restored one counts from its restore.
-fn written_at(entry: &Entry) -> UnixNanos {
-    entry.sealed_at.max(entry.proposed_at).max(entry.dated_at)
 }

@@ -118,6 +118,9 @@ impl Machine for State {
     }
 
     fn apply(&mut self, index: LogIndex, command: &CommandBytes) -> manifest::Effect {
+        if let Some((from, to)) = command.jumped_from().zip(command.time()) {
+            self.jump(index, from, to);
+        }
         self.dated(index, command.time(), command.switches(), |state| match command.format() {
             CommandFormat::V1 => Self::apply(state, index, command),
             // Levels 2, 6 and 11 have no command for a shard. No bytes are no command, which is refused.

@@ -11,9 +11,13 @@ use crate::base::ids::UnixNanos;
 use crate::uring::Mapping;
 
 /// Size of the end of a dated command: the leader's time, and the number of the command's format.
-pub(super) const DATE_BYTES: usize = 9;
+const DATE_BYTES: usize = 9;
+/// Size of a date with a jump. The time before the jump comes first.
+pub(super) const DATE_BYTES_MAX: usize = DATE_BYTES + 8;
 /// Bit of that number which says that the cluster is at level 20. An earlier build knows no such number.
 const SWITCHES: u8 = 0x80;
+/// Bit of that number which says that the date has a jump.
+const JUMPS: u8 = 0x40;
 
 /// Bytes of a command as they were proposed. Clones share the memory.
 #[derive(Clone)]
@@ -113,11 +117,22 @@ impl CommandBytes {
     /// `switches`, the rules of level 20 hold from this entry on.
     #[must_use]
     pub fn dated(bytes: &[u8], format: CommandFormat, time: UnixNanos, switches: bool) -> Self {
+        Self::with_date(bytes, format, &[time], if switches { SWITCHES } else { 0 })
+    }
+
+    /// Returns a copy of a command with which the log's time jumps from one time to another. Such an entry exists from
+    /// level 20 on.
+    #[must_use]
+    pub fn with_jump(bytes: &[u8], format: CommandFormat, from: UnixNanos, to: UnixNanos) -> Self {
+        Self::with_date(bytes, format, &[from, to], SWITCHES | JUMPS)
+    }
+
+    fn with_date(bytes: &[u8], format: CommandFormat, times: &[UnixNanos], bits: u8) -> Self {
         let number = (0_u8..).zip(CommandFormat::NUMBERED).find(|(_, known)| *known == format);
-        let mut memory = AlignedVec::with_capacity(bytes.len() + DATE_BYTES);
+        let mut memory = AlignedVec::with_capacity(bytes.len() + DATE_BYTES_MAX);
         memory.extend_from_slice(bytes);
-        memory.extend_from_slice(&time.0.to_le_bytes());
-        memory.push(number.expect("every format has a number").0 | if switches { SWITCHES } else { 0 });
+        times.iter().for_each(|time| memory.extend_from_slice(&time.0.to_le_bytes()));
+        memory.push(number.expect("every format has a number").0 | bits);
         Self { format, is_dated: true, ..Self::from(memory) }
     }
 
@@ -140,8 +155,8 @@ impl CommandBytes {
     /// Takes the end of the bytes for a date. Returns `None` if it is none.
     pub(super) fn with_own_date(self) -> Option<Self> {
         let date = self.stored().last_chunk::<DATE_BYTES>()?;
-        let format = *CommandFormat::NUMBERED.get(usize::from(date[DATE_BYTES - 1] & !SWITCHES))?;
-        Some(Self { format, is_dated: true, ..self })
+        let format = *CommandFormat::NUMBERED.get(usize::from(date[DATE_BYTES - 1] & !(SWITCHES | JUMPS)))?;
+        Some(Self { format, is_dated: true, ..self }).filter(|dated| dated.date_bytes() <= dated.stored().len())
     }
 
     /// Returns the time at which the leader has got the command, if the entry has one.
@@ -155,6 +170,21 @@ impl CommandBytes {
     #[must_use]
     pub fn switches(&self) -> bool {
         self.is_dated && self.stored().last().is_some_and(|number| number & SWITCHES != 0)
+    }
+
+    /// Returns the time that the entry would have had, if the log's time jumps with it.
+    #[must_use]
+    pub fn jumped_from(&self) -> Option<UnixNanos> {
+        let date = self.stored().last_chunk::<DATE_BYTES_MAX>().filter(|_| self.date_bytes() == DATE_BYTES_MAX)?;
+        Some(UnixNanos(u64::from_le_bytes(*date.first_chunk()?)))
+    }
+
+    fn date_bytes(&self) -> usize {
+        match self.stored().last().filter(|_| self.is_dated) {
+            Some(number) if number & JUMPS != 0 => DATE_BYTES_MAX,
+            Some(_) => DATE_BYTES,
+            None => 0,
+        }
     }
 
     /// Returns the bytes of the command and of its date.
@@ -184,7 +214,7 @@ impl Deref for CommandBytes {
 
     fn deref(&self) -> &[u8] {
         let stored = self.stored();
-        if self.is_dated { &stored[..stored.len() - DATE_BYTES] } else { stored }
+        &stored[..stored.len() - self.date_bytes()]
     }
 }
 

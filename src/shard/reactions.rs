@@ -27,7 +27,10 @@ impl Shard {
                 self.uploads.note(&effect.changes, state);
                 self.fence_applied(state, false);
                 self.objects.hidden.watch(effect.changes.came());
-                self.objects.note_clock(effect.changes.came());
+                self.replica.dates.note(state);
+                if state.switched().is_none() {
+                    self.objects.note_clock(effect.changes.came());
+                }
                 if state.has_changed_growing() {
                     self.tails.compare(state);
                 }
@@ -41,6 +44,7 @@ impl Shard {
                 self.tails.wake();
             }
             Applied::Installed { state, previous } => {
+                self.replica.dates.note(state);
                 self.replication.await_installed(previous, state);
                 let past_of = |entry: &Entry| self.buckets.undated_past_of(entry, state);
                 self.replication.note_snapshot_for_trash(previous, state, &past_of);

@@ -126,7 +126,7 @@ pub mod buckets {
     #[cfg(feature = "backup")]
     pub use crate::flows::backup::{SavedBucket, saved_bucket};
     pub use crate::handles::bucket_limits::{
-        BucketUse, OldPage, bucket_use, old_uploads, old_versions, ruled_buckets,
+        BucketUse, Cutoff, OldPage, bucket_use, old_uploads, old_versions, ruled_buckets,
     };
     pub use crate::handles::buckets::{LocalBuckets, live_versions};
     pub use crate::shard::types::buckets::{

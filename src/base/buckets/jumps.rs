@@ -5,8 +5,8 @@
 
 use super::clock::{LogClock, Moment, Stamp};
 use crate::base::broken::{self, Broken};
-use crate::base::clocks::TOLERANCE;
 use crate::base::ids::Nanos;
+use crate::base::limits::CLOCK_TOLERANCE;
 
 /// Time for which a leader may mark further entries with a jump that it has not applied yet.
 const REPEATED_FOR: u64 = 300 * Nanos::SECOND.0;
@@ -35,17 +35,27 @@ impl Jump {
         i128::from(self.to.time) - i128::from(self.from)
     }
 
-    /// Returns whether this jump leads back to the time before an earlier one. The node may have paused for each.
-    fn undoes(self, earlier: Self) -> bool {
-        let tolerance = i128::from(TOLERANCE.0);
-        let paused_max = tolerance.max(self.length().abs() / 100);
-        (-tolerance..=paused_max).contains(&(self.length() + earlier.length()))
+    /// Returns the place of the earlier jump that this one undoes. The node may have paused for a small part of its
+    /// length, at both jumps and between them.
+    fn undoes(self, earlier: &[Self]) -> Option<usize> {
+        let tolerance = i128::from(CLOCK_TOLERANCE.0);
+        let mut pause_left = tolerance.max(self.length().abs() / 100);
+        for (at, other) in earlier.iter().enumerate().rev() {
+            if (-tolerance..=pause_left).contains(&(self.length() + other.length())) {
+                return Some(at).filter(|_| !broken::is(Broken::ReturnUnnoticed));
+            }
+            pause_left -= other.length().abs();
+            if pause_left < 0 {
+                break;
+            }
+        }
+        None
     }
 
     /// Returns whether both entries tell of one jump.
     fn repeats(self, earlier: Self) -> bool {
         self.from.checked_sub(earlier.from).is_some_and(|later| later <= REPEATED_FOR)
-            && self.length().abs_diff(earlier.length()) <= TOLERANCE.0.into()
+            && self.length().abs_diff(earlier.length()) <= CLOCK_TOLERANCE.0.into()
     }
 }
 
@@ -53,17 +63,20 @@ impl LogClock {
     /// Number of jumps that a clock remembers.
     pub const JUMPS_MAX: usize = 64;
 
-    /// Takes the date of the next entry. The time falls only if the leader tells from which time it has jumped.
-    pub fn follow(&mut self, date: Stamp, jumped_from: Option<u64>) {
-        let told = jumped_from.map(|from| Jump { from, to: date });
-        // A leader marks each entry until it has applied the first one.
-        let new = told.filter(|told| self.jumps.last().is_none_or(|last| !told.repeats(*last)));
-        let jump = new.map(|told| Jump { from: told.from.max(self.now), ..told });
-        let Some(jump) = jump.filter(|jump| jump.length().unsigned_abs() > TOLERANCE.0.into()) else {
-            self.now = self.now.max(date.time);
+    /// Takes the date of the next entry. The time stands still until a lower date has caught up.
+    pub fn follow(&mut self, date: u64) {
+        self.now = self.now.max(date);
+    }
+
+    /// Takes the jump of which the next entry tells. A leader repeats it until it has applied the first such entry.
+    pub fn jump(&mut self, told: Jump) {
+        let jump = Jump { from: told.from.max(self.now), ..told };
+        if self.jumps.last().is_some_and(|last| told.repeats(*last))
+            || jump.length().unsigned_abs() <= CLOCK_TOLERANCE.0.into()
+        {
             return;
-        };
-        self.now = date.time;
+        }
+        self.now = jump.to.time;
         self.jumps.push(jump);
         if self.jumps.len() > Self::JUMPS_MAX {
             // A forgotten jump ahead only counts as time that has passed. Most are pauses.
@@ -77,70 +90,69 @@ impl LogClock {
     /// good and has passed this time again.
     #[must_use]
     pub fn moments(&self, time: u64) -> Vec<Moment> {
-        let mut found = Vec::<Moment>::new();
+        let mut found = Vec::<(Moment, i128)>::new();
         // No stretch has a time at which all nodes paused.
         let mut before = None;
-        for stretch in self.stretches() {
-            let date = shifted(time, -stretch.correction);
-            let moment = Moment { time: date, floor: stretch.first.index, ceiling: stretch.last.index };
-            if (stretch.first.time..=stretch.last.time).contains(&date) {
+        for Stretch { first, last, correction } in self.stretches() {
+            let date = shifted(time, -correction);
+            let moment = Moment { time: date, floor: first.index, ceiling: last.index };
+            if (first.time..=last.time).contains(&date) {
                 // The ends of a corrected stretch may overlap its neighbours a little.
-                found.pop_if(|last| last.ceiling + 1 == moment.floor && self.is_joint(moment.floor));
-                found.push(moment);
-            } else if date > stretch.last.time || before.is_none() {
+                found.pop_if(|(other, by)| other.ceiling + 1 == first.index && *by != correction);
+                found.push((moment, correction));
+            } else if date > last.time || before.is_none() {
                 before = Some(moment);
             }
         }
-        found.extend(before.filter(|_| found.is_empty()));
-        found
+        let pause = before.filter(|_| found.is_empty());
+        found.into_iter().map(|(moment, _)| moment).chain(pause).collect()
     }
 
     /// Returns the time of an entry. It differs from the date if the clock was wrong then, and has come back since.
     #[must_use]
     pub fn true_time(&self, entry: Stamp) -> u64 {
-        let stretch = self.stretches().find(|stretch| entry.index <= stretch.last.index);
-        shifted(entry.time, stretch.map_or(0, |stretch| stretch.correction))
+        self.true_times()(entry)
+    }
+
+    /// Returns `true_time` as a function for many entries.
+    pub(crate) fn true_times(&self) -> impl Fn(Stamp) -> u64 + use<> {
+        let stretches = self.stretches();
+        move |entry| {
+            let at = stretches.partition_point(|stretch| stretch.last.index < entry.index);
+            shifted(entry.time, stretches[at].correction)
+        }
     }
 
     /// Returns the date of an entry, moved by each later jump. The log has run for the time from there to its present.
-    #[must_use]
-    pub fn without_jumps(&self, entry: Stamp) -> u64 {
+    pub(crate) fn without_jumps(&self, entry: Stamp) -> u64 {
         let later = self.jumps.iter().rev().take_while(|jump| jump.to.index > entry.index);
         shifted(entry.time, later.map(|jump| jump.length()).sum())
     }
 
-    /// Returns whether a jump between two times would undo the last one.
+    /// Returns whether a jump between two times would undo an earlier one.
     pub(crate) fn would_return(&self, from: u64, to: u64) -> bool {
-        let jump = Jump { from, to: Stamp { index: u64::MAX, time: to } };
-        let is_back = self.returns().last().unwrap_or_default();
-        !is_back && self.jumps.last().is_some_and(|last| jump.undoes(*last))
+        let open = self.stretches().iter().rposition(|stretch| stretch.correction != 0).map_or(0, |at| at + 1);
+        Jump { from, to: Stamp { index: u64::MAX, time: to } }.undoes(&self.jumps[open..]).is_some()
     }
 
-    /// Returns for each jump whether it undoes the one before. A jump that has led back is not undone.
-    fn returns(&self) -> impl Iterator<Item = bool> {
-        self.jumps.iter().scan(None, |open: &mut Option<Jump>, jump| {
-            let is_back = open.is_some_and(|open| jump.undoes(open)) && !broken::is(Broken::ReturnUnnoticed);
-            *open = (!is_back).then_some(*jump);
-            Some(is_back)
-        })
-    }
-
-    /// Returns whether the jump at an index is one of two that undo each other.
-    fn is_joint(&self, index: u64) -> bool {
-        let at = self.jumps.iter().take_while(|jump| jump.to.index < index).count();
-        self.returns().skip(at).take(2).any(|is_back| is_back)
-    }
-
-    fn stretches(&self) -> impl Iterator<Item = Stretch> {
+    /// Returns the stretch before each jump, and the present one.
+    fn stretches(&self) -> Vec<Stretch> {
         let earliest = self.setbacks.iter().map(|setback| setback.to.time).fold(self.era.time, u64::min);
-        let firsts =
-            [Stamp { index: 0, time: earliest }].into_iter().chain(self.jumps.iter().map(|jump| jump.to));
-        let ends = self.jumps.iter().zip(self.returns()).map(|(jump, is_back)| {
+        let mut first = Stamp { index: 0, time: earliest };
+        let mut stretches = Vec::with_capacity(self.jumps.len() + 1);
+        // A jump that has led back is not undone, and neither is one before it.
+        let mut open = 0;
+        for (at, jump) in self.jumps.iter().enumerate() {
             let last = Stamp { index: jump.to.index.saturating_sub(1), time: jump.from };
-            (last, if is_back { jump.length() } else { 0 })
-        });
-        let ends = ends.chain([(Stamp { index: u64::MAX, time: u64::MAX }, 0)]);
-        firsts.zip(ends).map(|(first, (last, correction))| Stretch { first, last, correction })
+            stretches.push(Stretch { first, last, correction: 0 });
+            if let Some(undone) = jump.undoes(&self.jumps[open..at]) {
+                stretches[open + undone + 1..].iter_mut().for_each(|one| one.correction = jump.length());
+                open = at + 1;
+            }
+            first = jump.to;
+        }
+        stretches.push(Stretch { first, last: Stamp { index: u64::MAX, time: u64::MAX }, correction: 0 });
+        stretches
     }
 }
 

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId, UnixNanos};
+use crate::base::limits::CLOCK_TOLERANCE;
 
-/// Largest difference of two clocks that agree. A time that changes by more has jumped.
-pub(crate) const TOLERANCE: Nanos = Nanos::from_secs(60);
 /// Time for which the reading of another node counts.
 const HEARD_FOR: Nanos = Nanos::from_secs(10);
 /// Time for which the steady clock alone carries the agreed time.
@@ -123,6 +122,10 @@ impl Readings {
         2 * self.offsets.len() > self.voters.len()
     }
 
+    pub(super) fn has_heard_all(&self) -> bool {
+        !self.voters.is_empty() && self.offsets.len() == self.voters.len()
+    }
+
     fn compare(&mut self, now: Now) {
         let own = now.offset();
         self.own = own;
@@ -167,5 +170,5 @@ fn offset(wall: UnixNanos, steady: Nanos) -> i128 {
 }
 
 fn agree(one: i128, other: i128) -> bool {
-    one.abs_diff(other) <= TOLERANCE.0.into()
+    one.abs_diff(other) <= CLOCK_TOLERANCE.0.into()
 }

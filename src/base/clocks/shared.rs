@@ -47,6 +47,12 @@ impl Clocks {
         self.0.lock().has_heard_majority()
     }
 
+    /// Returns whether the voters agree, or have all told their time.
+    pub(crate) fn is_decided(&self, now: Now) -> bool {
+        let readings = self.at(now);
+        readings.agreed(now).is_some() || readings.has_heard_all()
+    }
+
     fn at(&self, now: Now) -> MutexGuard<'_, Readings> {
         let mut readings = self.0.lock();
         readings.notice_step(now);

@@ -2,6 +2,7 @@
 
 use crate::base::ids::{Nanos, UnixNanos};
 use crate::daemon::units::DAY;
+use crate::handles::bucket_limits::Cutoff;
 use crate::s3::ExpiryRule;
 
 /// Keys or uploads with a prefix, which end after some days.
@@ -28,16 +29,10 @@ impl<'a> Due<'a> {
     }
 
     /// Returns the last time of a write that is due now. As in S3, an age is rounded up to the next midnight in UTC.
-    pub(super) fn until(self, now_seconds: u64) -> UnixNanos {
-        let day = (now_seconds / DAY.as_secs()).saturating_sub(self.days.into());
-        UnixNanos((day * DAY.as_secs()).saturating_mul(Nanos::SECOND.0))
+    pub(super) fn cutoff(self, present: UnixNanos) -> Cutoff {
+        let day = Nanos::from(DAY).0;
+        Cutoff { present, until: UnixNanos((present.0 / day).saturating_sub(self.days.into()) * day) }
     }
-}
-
-/// Returns the latest time that the clocks of a majority have reached. A node that does not answer has `None`.
-pub(super) fn agreed_time(mut clocks: Vec<Option<u64>>) -> Option<u64> {
-    clocks.sort_unstable();
-    *clocks.get(clocks.len().checked_sub(1)? / 2)?
 }
 
 #[cfg(test)]
@@ -45,23 +40,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_agreed_time_is_the_latest_one_that_more_than_half_have_reached() {
-        for count in 1..=5 {
-            for number in 0..4_u64.pow(count) {
-                let clocks = Vec::from_iter((0..count).map(|at| (number >> (2 * at) & 3).checked_sub(1)));
-                let has_majority = |time: &u64| {
-                    2 * clocks.iter().flatten().filter(|clock| *clock >= time).count() > clocks.len()
-                };
-                assert_eq!(agreed_time(clocks.clone()), (0..3).rfind(has_majority), "{clocks:?}");
-            }
-        }
-    }
-
-    #[test]
     fn a_key_is_due_at_the_first_midnight_after_its_days() {
         let day = DAY.as_secs();
         let written = UnixNanos((100 * day + 1) * Nanos::SECOND.0);
-        let is_due = |days, now| written <= Due { prefix: "", days }.until(now);
+        let is_due = |days, now: u64| written <= Due { prefix: "", days }.cutoff(UnixNanos(now * Nanos::SECOND.0)).until;
         assert!(!is_due(3, 104 * day - 1) && is_due(3, 104 * day));
         assert!(!is_due(u32::MAX, 20_000 * day));
     }

@@ -3,18 +3,19 @@
 //! Every node that may write a shard does so. Each deletion requires the version and the rules that the node has seen,
 //! so the nodes need not agree on a turn, and a stale manifest does no harm.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use std::{io, mem};
 
 use super::change::commit;
-use super::due::{Due, agreed_time};
-use super::members::{self, Question, ask_each};
+use super::due::Due;
+use super::members;
+use super::migrate::clocks::majority_time;
 use crate::base::buckets::BUCKET_EXPIRY;
-use crate::base::ids::{SegmentId, ShardId};
+use crate::base::ids::{Nanos, SegmentId, ShardId, UnixNanos};
 use crate::base::job::{Job, JobSignal};
 use crate::base::problems::{Action, Problem, ProblemKind, advice};
-use crate::daemon::clock::since_epoch;
 use crate::handles::bucket_limits::{old_uploads, old_versions, ruled_buckets};
 use crate::handles::duties::known_bucket_shards;
 use crate::handles::engine::Engine;
@@ -30,8 +31,8 @@ use crate::uring::block_on;
 
 /// Interval between two polls of the rules.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Seconds after which a bucket is walked again. Keys become due only at midnight, but a node may get them late.
-const WALK_SECONDS: u64 = 3600;
+/// Time after which a bucket is walked again. Keys become due only at midnight, but a node may get them late.
+const WALK_INTERVAL: Nanos = Nanos::from_secs(3600);
 
 /// Version of a bucket's rules, and the hour in which they were carried out.
 type Walked = (ShardId, SegmentId, u64);
@@ -40,8 +41,8 @@ type Walked = (ShardId, SegmentId, u64);
 #[derive(Default)]
 struct Round {
     walked: BTreeSet<Walked>,
-    /// Whether this node's clock is in a later hour than those of a majority.
-    is_ahead: bool,
+    /// Agreed time, once a bucket has needed it.
+    present: OnceCell<Option<UnixNanos>>,
     problems: Vec<Problem>,
 }
 
@@ -56,15 +57,13 @@ enum Halt {
 
 /// Walk through one bucket.
 struct Walk<'a> {
-    engine: &'a Engine,
     signal: &'a JobSignal,
     shard: &'a Shard,
     bucket: &'a str,
     record: SegmentId,
     rules: SegmentId,
-    /// Time in seconds since 1970: first by this node's clock, and by that of a majority before any deletion.
-    now: u64,
-    is_agreed: bool,
+    /// Time on which the nodes agree.
+    present: UnixNanos,
 }
 
 /// Starts the job that obeys the rules of the buckets in this node's shards. A commit waits for its time-out, unless
@@ -79,31 +78,15 @@ pub fn expire(engine: Engine) -> io::Result<Job> {
                 Err(NoAnswer::Busy) => continue,
                 Err(NoAnswer::Stopped) => return,
             };
-            let own_time = since_epoch().as_secs();
-            // A clock that is ahead goes by the majority's hour. Its walks then repeat when the others catch up.
-            let agreed = if last.is_ahead { majority_time(&engine).ok() } else { None };
-            let now = agreed.map_or(own_time, |agreed| agreed.min(own_time));
-            let mut round = Round { is_ahead: hour(now) < hour(own_time), ..Round::default() };
+            let mut round = Round::default();
             for shard in shards.into_iter().filter(|_| engine.check_duty(Capability::Ingest).is_ok()) {
-                round.at_shard(&engine, signal, shard, now, &last.walked);
+                round.at_shard(&engine, signal, shard, &last.walked);
             }
             reporter.set(mem::take(&mut round.problems));
             last = round;
         }
     };
     Job::spawn("ringway-expiry", work)
-}
-
-fn hour(seconds: u64) -> u64 {
-    seconds / WALK_SECONDS
-}
-
-/// Returns the latest time that the clocks of a majority have reached.
-fn majority_time(engine: &Engine) -> Result<u64, String> {
-    let nodes = members::all(engine).map_err(|refusal| refusal.to_string())?;
-    let told = ask_each::<u64>(engine, &nodes, &Question::Clock);
-    let agreed = agreed_time(told.into_iter().map(|(_, time)| time.ok()).collect());
-    agreed.ok_or_else(|| "no majority of the nodes tells its time".to_owned())
 }
 
 impl Round {
@@ -113,20 +96,23 @@ impl Round {
         engine: &Engine,
         signal: &JobSignal,
         id: ShardId,
-        now: u64,
         before: &BTreeSet<Walked>,
     ) {
         let Ok(shard) = members::handle(engine, id.0) else { return };
         // The shard is elsewhere, or has a problem of its own.
         let Ok(buckets) = block_on(ruled_buckets(&shard.stale())) else { return };
         for (bucket, record, rules) in buckets {
-            let mut walk =
-                Walk { engine, signal, shard: &shard, bucket: &bucket, record, rules, now, is_agreed: false };
-            let result = if before.contains(&(id, rules, hour(now))) { Ok(()) } else { walk.run() };
+            let agreed = || majority_time(engine).or_else(|| engine.agreed_time().wait().ok()?);
+            let present = *self.present.get_or_init(agreed);
+            let lacking = || Halt::Failed("no majority of the members' clocks agrees on the time".to_owned());
+            let result = present.ok_or_else(lacking).and_then(|present| {
+                let walked = (id, rules, present.0 / WALK_INTERVAL.0);
+                let walk = Walk { signal, shard: &shard, bucket: &bucket, record, rules, present };
+                if before.contains(&walked) { Ok(walked) } else { walk.run().map(|()| walked) }
+            });
             match result {
-                Ok(()) => {
-                    self.walked.insert((id, rules, hour(walk.now)));
-                    self.is_ahead |= hour(walk.now) < hour(now);
+                Ok(walked) => {
+                    self.walked.insert(walked);
                 }
                 Err(Halt::Overtaken) => {}
                 Err(Halt::Stopped) => return,
@@ -145,8 +131,8 @@ impl Round {
 }
 
 impl Walk<'_> {
-    /// Takes all that is due at `self.now`.
-    fn run(&mut self) -> Result<(), Halt> {
+    /// Takes all that is due at the present time.
+    fn run(&self) -> Result<(), Halt> {
         let stored = block_on(async { self.shard.stale().get(self.rules).await?.read(..).await })?;
         let rules: ExpiryRules = serde_json::from_slice(&stored)
             .map_err(|why| Halt::Failed(format!("its rules are not understood: {why}")))?;
@@ -159,21 +145,17 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn delete_keys(&mut self, due: &Due<'_>) -> Result<(), Halt> {
+    fn delete_keys(&self, due: &Due<'_>) -> Result<(), Halt> {
         let prefix = format!("{}/{}", self.bucket, due.prefix);
         let mut position = Some(prefix.clone());
         let mut deleted = 0;
         while let Some(from) = position.clone() {
             self.check_signal()?;
             let mut page =
-                block_on(old_versions(&self.shard.stale(), prefix.clone(), from, due.until(self.now)))?;
+                block_on(old_versions(&self.shard.stale(), prefix.clone(), from, due.cutoff(self.present)))?;
             // The file of a folder's key has a longer name than that key.
             page.found.retain(|(path, _)| key_of(self.bucket, path).starts_with(due.prefix));
             if !page.found.is_empty() {
-                if !self.is_agreed {
-                    self.agree_on_time()?;
-                    continue;
-                }
                 let delete = |batch: Batch, (path, id): &(String, SegmentId)| {
                     batch.require(Condition::segment(path, *id)).delete(path).reason("expiry")
                 };
@@ -188,17 +170,13 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn abort_uploads(&mut self, due: &Due<'_>) -> Result<(), Halt> {
+    fn abort_uploads(&self, due: &Due<'_>) -> Result<(), Halt> {
         let mut position = Some((due.prefix.to_owned(), String::new()));
         while let Some(from) = position.clone() {
             self.check_signal()?;
             let stale = self.shard.stale();
             let page =
-                block_on(old_uploads(&stale, self.record, due.prefix.to_owned(), from, due.until(self.now)))?;
-            if !page.found.is_empty() && !self.is_agreed {
-                self.agree_on_time()?;
-                continue;
-            }
+                block_on(old_uploads(&stale, self.record, due.prefix.to_owned(), from, due.cutoff(self.present)))?;
             for upload in &page.found {
                 commit(self.shard, || upload.end_with(self.batch()))?;
                 tracing::info!(bucket = self.bucket, key = ?upload.key, days = due.days, "an upload has expired");
@@ -215,14 +193,6 @@ impl Walk<'_> {
     /// Returns a batch that fails if the rules have changed. They end with their bucket.
     fn batch(&self) -> Batch {
         Batch::new().require(Condition::segment(format!("{BUCKET_EXPIRY}{}", self.bucket), self.rules))
-    }
-
-    /// Lowers the time to one that the clocks of a majority have reached.
-    fn agree_on_time(&mut self) -> Result<(), Halt> {
-        let agreed = majority_time(self.engine).map_err(Halt::Failed)?;
-        self.now = self.now.min(agreed);
-        self.is_agreed = true;
-        Ok(())
     }
 }
 

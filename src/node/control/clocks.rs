@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::question::Question;
-use crate::base::clocks::{Clocks, TOLERANCE};
+use crate::base::clocks::Clocks;
 use crate::base::ids::{Nanos, NodeId, UnixNanos};
+use crate::base::limits::CLOCK_TOLERANCE;
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::{Group, GroupRole};
 use crate::state::cluster::ClusterState;
@@ -14,7 +15,7 @@ use crate::uring::{Core, Priority, timeout};
 
 /// Interval between two questions to a voter.
 const INTERVAL: Nanos = Nanos::from_secs(2);
-/// Interval while no majority has answered. It is shorter than an election, whose winner needs the time.
+/// Interval while answers are lacking for an agreed time. It is shorter than an election, whose winner needs the time.
 const RETRY: Nanos = Nanos::from_millis(100);
 /// Time-out of an answer.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(1);
@@ -42,7 +43,7 @@ pub(super) async fn compare_clocks(group: Group<ClusterState>, clocks: Clocks, r
                 }));
             }
         }
-        let pause = if *may_ask && !clocks.has_heard_majority() { RETRY } else { INTERVAL };
+        let pause = if *may_ask && !clocks.is_decided(core.clocks()) { RETRY } else { INTERVAL };
         let _either = timeout(pause, group.changed().until(|| (look() != seen).then_some(()))).await;
     }
 }
@@ -65,7 +66,7 @@ async fn ask(group: &Group<ClusterState>, clocks: &Clocks, voter: NodeId) {
 fn clock_problem(clocks: &Clocks) -> Option<Problem> {
     let now = Core::current().clocks();
     let what = match clocks.agreed(now) {
-        Some(agreed) if agreed.time.0.abs_diff(now.wall.0) <= TOLERANCE.0 => return None,
+        Some(agreed) if agreed.time.0.abs_diff(now.wall.0) <= CLOCK_TOLERANCE.0 => return None,
         Some(agreed) => return Some(differing_clock(now.wall, agreed.time)),
         None if clocks.has_heard_majority() => {
             "no majority of the members' clocks agrees, so nothing expires"

@@ -10,7 +10,7 @@
 use crate::base::ids::{GroupId, LogIndex, Term};
 use crate::base::limits::{ENTRY_BYTES_MAX, IO_ALIGNMENT};
 use crate::base::wire::field_at;
-use crate::raft::payload::DATE_BYTES;
+use crate::raft::payload::DATE_BYTES_MAX;
 
 /// Size of a record's header in bytes.
 pub(in crate::raft) const HEADER_BYTES: usize = 32;
@@ -261,7 +261,7 @@ impl<'a> Record<'a> {
     pub(in crate::raft) fn decode(bytes: &'a [u8], stamp: Stamp) -> Result<Self, RecordFault> {
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(RecordFault::Short)?;
         let length = u32::from_le_bytes(field_at(header, LENGTH_AT));
-        if length as usize > ENTRY_BYTES_MAX + DATE_BYTES {
+        if length as usize > ENTRY_BYTES_MAX + DATE_BYTES_MAX {
             return Err(RecordFault::Length { bytes: length });
         }
         let payload = rest.get(..length as usize).ok_or(RecordFault::Short)?;

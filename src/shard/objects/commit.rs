@@ -138,7 +138,8 @@ impl Objects {
         }
         let since = streams.confirm().await?;
         self.proposals.check_right(lost_before)?;
-        let now = self.clock.read(Core::current().wall(), Core::current().now());
+        let own = || self.clock.read(Core::current().wall(), Core::current().now());
+        let now = self.replica.agreed_time().unwrap_or_else(own);
         plan.date(&batch.times, now, &self.replica.manifest());
         let prepared = Prepared {
             conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),

@@ -1,4 +1,5 @@
-//! Time of new objects. Readers take an earlier time for an older version, so a slow clock must not show in it.
+//! Time of new objects before the shard's switch, while their proposers date them. Readers take an earlier time for an
+//! older version, so a slow clock must not show in it.
 
 use std::cell::Cell;
 

@@ -141,6 +141,8 @@ impl Plan {
             let Some(object) = object else { continue };
             object.put_at = Some(match restored.binary_search_by_key(&(*step as usize), |(at, _)| *at) {
                 Ok(at) => restored[at].1,
+                // The state replaces this time, unless the batch also restores objects.
+                Err(_) if state.switched().is_some() => now,
                 Err(_) => state.by_path(change.path()).map_or(now, |old| following(old.sealed_at, now)),
             });
         }

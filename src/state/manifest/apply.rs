@@ -20,7 +20,6 @@ use super::path::{SafePath, is_below_puts, is_hidden};
 use super::session::Admission;
 use super::state::State;
 use super::validate::sorted;
-use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, SegmentId, UnixNanos};
 use crate::base::limits::ENTRIES_MAX;
 
@@ -37,6 +36,11 @@ pub(super) enum Rules {
 }
 
 impl Rules {
+    /// Returns whether the state decides on the time of a segment. A restored object keeps that of its first put.
+    fn dates(self, registration: &ArchivedRegistration) -> bool {
+        self == Self::Streams { restores: false } && registration.origin.native() == NO_ORIGIN
+    }
+
     /// Returns whether a change of this segment counts for `Condition::Unchanged`.
     fn counts(self, entry: &Entry) -> bool {
         match self {
@@ -164,7 +168,7 @@ impl State {
         match operation {
             _ if self.growing.has(operation.path()) => Err(Reason::Growing),
             _ if self.is_path_of_past(operation.path()) => Err(Reason::Obstructed { by: id }),
-            ArchivedOperation::Register(registration) => self.register(id, proposed_at, registration),
+            ArchivedOperation::Register(registration) => self.register(id, proposed_at, registration, rules),
             ArchivedOperation::Update(registration) => self.update(id, proposed_at, registration, rules),
             ArchivedOperation::Delete { path, reason } => {
                 let Some(entry) = self.by_path(path).map(Rc::clone) else {
@@ -181,6 +185,7 @@ impl State {
         id: SegmentId,
         proposed_at: UnixNanos,
         registration: &ArchivedRegistration,
+        rules: Rules,
     ) -> Result<Change, Reason> {
         if let Some(there) = self.by_path(&registration.path).map(Rc::clone) {
             return if there.has_content_of(registration) {
@@ -198,8 +203,11 @@ impl State {
         if self.growing.obstructs(&registration.path) {
             return Err(Reason::Growing);
         }
-        let entry =
-            Rc::new(self.entry_of(id, proposed_at, registration, registration.path.as_str().into(), 1));
+        let mut entry = self.entry_of(id, proposed_at, registration, registration.path.as_str().into(), 1);
+        if rules.dates(registration) {
+            entry.sealed_at = self.time_of_put(entry.sealed_at, None);
+        }
+        let entry = Rc::new(entry);
         self.insert(Rc::clone(&entry));
         Ok(Change::Registered(entry))
     }
@@ -215,7 +223,7 @@ impl State {
             (Some(previous), _) => previous,
             (None, Rules::First) => return Err(Reason::NotFound),
             (None, Rules::Objects | Rules::Streams { .. }) => {
-                return self.register(id, proposed_at, registration);
+                return self.register(id, proposed_at, registration, rules);
             }
         };
         let is_object = rules != Rules::First && registration.origin.native() == NO_ORIGIN;
@@ -225,12 +233,8 @@ impl State {
         }
         self.remove(&previous);
         let mut entry = self.entry_of(id, proposed_at, registration, previous.shared_path(), version);
-        if is_object
-            && matches!(rules, Rules::Streams { restores: false })
-            && !broken::is(Broken::ObjectTimeFalls)
-        {
-            // The proposer may have dated the object before it knew of this version.
-            entry.sealed_at = entry.sealed_at.max(previous.sealed_at);
+        if rules.dates(registration) {
+            entry.sealed_at = self.time_of_put(entry.sealed_at, Some(previous.sealed_at));
         }
         let entry = Rc::new(entry);
         self.insert(Rc::clone(&entry));

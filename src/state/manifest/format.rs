@@ -13,7 +13,7 @@ use rkyv::with::{ArchiveWith, DeserializeWith, SerializeWith};
 use rkyv::{Archive, Deserialize, Place, Serialize};
 
 use super::attempts::AttemptRecord;
-use super::dates::ClockRecord;
+use super::dates::{ClockRecord, JumpsRecord};
 use super::entry::Entry;
 use super::fence::FenceRecord;
 use super::growing::GrowingRecord;
@@ -130,6 +130,7 @@ pub(super) struct HeadWithClock {
 pub(super) struct HeadWithPast {
     pub(super) rest: HeadWithClock,
     pub(super) past: PastRecord,
+    pub(super) jumps: JumpsRecord,
 }
 
 /// Payload of a part of version `DATED_ENTRIES_VERSION`.

@@ -403,12 +403,14 @@ impl Installer {
                 (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }
             version => {
+                let mut known_jumps = Some(Vec::new());
                 let ArchivedHeadWithClock { rest, growing, floor, attempts, clock } =
                     if version == HEAD_VERSION_WITH_CLOCK {
                         access(header, payload)?
                     } else {
                         debug_assert_eq!(version, HEAD_VERSION_WITH_PAST);
-                        let ArchivedHeadWithPast { rest, past } = access(header, payload)?;
+                        let ArchivedHeadWithPast { rest, past, jumps } = access(header, payload)?;
+                        known_jumps = jumps.restore(LogIndex(header.index));
                         let why = "the past of its buckets breaks a rule".to_owned();
                         let past = past.restore(LogIndex(header.index));
                         self.past = past.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
@@ -416,7 +418,8 @@ impl Installer {
                     };
                 self.take_streams(header, growing.as_ref(), floor.as_ref().map(|at| at.native()), attempts)?;
                 let why = "the time of its log breaks a rule".to_owned();
-                let clock = clock.restore(LogIndex(header.index));
+                let clock = clock.restore(LogIndex(header.index)).zip(known_jumps);
+                let clock = clock.map(|(clock, jumps)| LogClock { jumps, ..clock });
                 self.clock = Some(clock.ok_or(SnapshotError::Payload { part: header.ordinal, why })?);
                 (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }

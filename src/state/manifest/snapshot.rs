@@ -19,7 +19,7 @@ use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
 use super::attempts::AttemptRecord;
-use super::dates::ClockRecord;
+use super::dates::{ClockRecord, JumpsRecord};
 use super::entry::Entry;
 use super::fence::{Fence, FenceRecord};
 use super::format::{
@@ -88,6 +88,7 @@ pub struct SnapshotWriter {
     floor: Option<LogIndex>,
     attempts: Vec<AttemptRecord>,
     clock: Option<ClockRecord>,
+    jumps: JumpsRecord,
     past: FrozenPast,
     has_versions: bool,
     gone: Rc<RefCell<Gone>>,
@@ -137,6 +138,7 @@ impl State {
             floor: self.floor,
             attempts: self.attempts.records(),
             clock: self.clock.as_ref().map(ClockRecord::new),
+            jumps: self.clock.as_ref().map(JumpsRecord::new).unwrap_or_default(),
             past: self.past.freeze(),
             has_versions: !self.past.versions.is_empty(),
             gone,
@@ -272,7 +274,8 @@ impl SnapshotWriter {
                 let head = HeadWithClock { rest, growing, floor, attempts, clock };
                 match self.past.head.take() {
                     Some(past) => {
-                        (HEAD_VERSION_WITH_PAST, to_bytes_in(&HeadWithPast { rest: head, past }, buffer))
+                        let head = HeadWithPast { rest: head, past, jumps: std::mem::take(&mut self.jumps) };
+                        (HEAD_VERSION_WITH_PAST, to_bytes_in(&head, buffer))
                     }
                     None => (HEAD_VERSION_WITH_CLOCK, to_bytes_in(&head, buffer)),
                 }

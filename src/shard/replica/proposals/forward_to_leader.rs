@@ -32,20 +32,29 @@ impl Proposals {
         match self.replica.group().watermarks().leader.filter(|_| !self.replica.transport.is_silent()) {
             None => Attempt::NotTaken(None),
             Some(leader) if leader == self.replica.node => {
-                Attempt::of(self.replica.group().propose(self.for_log(command), PROPOSE_TIMEOUT).await)
+                let command = self.for_log(command).await;
+                Attempt::of(self.replica.group().propose(command, PROPOSE_TIMEOUT).await)
             }
             // Boxed, to keep the future of a proposal small on the leader.
             Some(leader) => Box::pin(self.forward(leader, command, callers)).await,
         }
     }
 
-    /// Returns a command as this node logs it while it leads: with its time. Behind a closed gate, that is so only if
-    /// the log has a time already.
-    fn for_log(&self, command: Encoded<'_>) -> CommandBytes {
+    /// Returns a command as this node logs it while it leads: with its date. Below level 20, that is the time of this
+    /// node's clock. Behind a closed gate, a command has it only if the log has a time already.
+    async fn for_log(&self, command: Encoded<'_>) -> CommandBytes {
+        let Encoded { bytes, format } = command;
+        let replica = &self.replica;
         // A follower may learn of the level before its leader does.
-        let switches = self.replica.has_new_formats() || command.format == CommandFormat::V20;
-        if switches || self.replica.gate.is_open() || self.replica.manifest().clock().is_some() {
-            CommandBytes::dated(command.bytes, command.format, Core::current().wall(), switches)
+        if replica.has_new_formats() || format == CommandFormat::V20 || replica.manifest().switched().is_some() {
+            replica.dates.await_readings().await;
+            let date = replica.dates.next(&replica.manifest());
+            match date.jumped_from {
+                Some(from) => CommandBytes::with_jump(bytes, format, from, date.time),
+                None => CommandBytes::dated(bytes, format, date.time, true),
+            }
+        } else if replica.gate.is_open() || replica.manifest().clock().is_some() {
+            CommandBytes::dated(bytes, format, Core::current().wall(), false)
         } else {
             command.to_command()
         }
@@ -117,8 +126,8 @@ impl Proposals {
             };
             let this = Rc::clone(&self);
             let sender = Rc::clone(&sender);
-            let command = self.for_log(command);
             let place = places.take();
+            let command = self.for_log(command).await;
             let answer = async move {
                 let (status, bytes) = this.take_from(peer, command).await.encode();
                 let _gone = sender.send(ProposeReply { id, status, bytes: &bytes }).await;
