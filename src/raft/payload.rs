@@ -156,7 +156,8 @@ impl CommandBytes {
     pub(super) fn with_own_date(self) -> Option<Self> {
         let date = self.stored().last_chunk::<DATE_BYTES>()?;
         let format = *CommandFormat::NUMBERED.get(usize::from(date[DATE_BYTES - 1] & !(SWITCHES | JUMPS)))?;
-        Some(Self { format, is_dated: true, ..self }).filter(|dated| dated.date_bytes() <= dated.stored().len())
+        Some(Self { format, is_dated: true, ..self })
+            .filter(|dated| dated.date_bytes() <= dated.stored().len())
     }
 
     /// Returns the time at which the leader has got the command, if the entry has one.
@@ -175,7 +176,8 @@ impl CommandBytes {
     /// Returns the time that the entry would have had, if the log's time jumps with it.
     #[must_use]
     pub fn jumped_from(&self) -> Option<UnixNanos> {
-        let date = self.stored().last_chunk::<DATE_BYTES_MAX>().filter(|_| self.date_bytes() == DATE_BYTES_MAX)?;
+        let date =
+            self.stored().last_chunk::<DATE_BYTES_MAX>().filter(|_| self.date_bytes() == DATE_BYTES_MAX)?;
         Some(UnixNanos(u64::from_le_bytes(*date.first_chunk()?)))
     }
 

@@ -231,6 +231,10 @@ impl Ring for FaultyRing {
         self.real.now()
     }
 
+    fn steady(&self) -> Nanos {
+        self.real.steady()
+    }
+
     fn wall(&self) -> UnixNanos {
         self.real.wall()
     }

@@ -131,7 +131,8 @@ impl LogClock {
 
     /// Returns whether a jump between two times would undo an earlier one.
     pub(crate) fn would_return(&self, from: u64, to: u64) -> bool {
-        let open = self.stretches().iter().rposition(|stretch| stretch.correction != 0).map_or(0, |at| at + 1);
+        let open =
+            self.stretches().iter().rposition(|stretch| stretch.correction != 0).map_or(0, |at| at + 1);
         Jump { from, to: Stamp { index: u64::MAX, time: to } }.undoes(&self.jumps[open..]).is_some()
     }
 

@@ -1,8 +1,9 @@
-//! Tests the agreed time against the true one.
+//! Tests the agreed time and the time of a log against the true one.
 
 use support::chance::Chance;
 
-use super::{Clocks, Now};
+use super::{Clocks, Dating, Now};
+use crate::base::buckets::{Jump, LogClock, Moment, Stamp};
 use crate::base::ids::{Nanos, NodeId, UnixNanos};
 
 const SECOND: u64 = Nanos::SECOND.0;
@@ -116,4 +117,119 @@ fn the_steady_clock_alone_carries_the_agreed_time_for_an_hour() {
         voters.ask(0..0, || 0);
         assert_eq!(voters.lead(), lead);
     }
+}
+
+/// Log of a sole node, and the true time of each entry.
+struct Log {
+    clock: LogClock,
+    dating: Dating,
+    steady: u64,
+    entries: Vec<(Stamp, u64)>,
+}
+
+impl Log {
+    fn new() -> Self {
+        let clock = LogClock::new(Stamp { index: 1, time: START });
+        Self { clock, dating: Dating::new(Nanos(0)), steady: 0, entries: Vec::new() }
+    }
+
+    /// Dates some entries by a clock with an error, before it applies the first of them.
+    fn append(&mut self, error: i64, count: usize) {
+        let mut dated = Vec::new();
+        for _ in 0..count {
+            self.steady += SECOND;
+            let present = UnixNanos((START + self.steady).saturating_add_signed(error));
+            dated.push((self.dating.date(&self.clock, present, Nanos(self.steady)), START + self.steady));
+        }
+        for (date, true_time) in dated {
+            let index = self.entries.len() as u64 + 2;
+            if let Some(from) = date.jumped_from {
+                self.clock.jump(Jump { from: from.0, to: Stamp { index, time: date.time.0 } });
+            }
+            self.clock.follow(date.time.0);
+            self.dating.note(&self.clock, Nanos(self.steady));
+            self.entries.push((Stamp { index, time: self.clock.now }, true_time));
+        }
+    }
+
+    /// Returns the number of entries before each place of a time.
+    fn places(&self, time: u64) -> Vec<usize> {
+        let count = |moment: Moment| {
+            assert!(self.entries.is_sorted_by_key(|(stamp, _)| !moment.follows(*stamp)), "{moment:?}");
+            self.entries.iter().filter(|(stamp, _)| moment.follows(*stamp)).count()
+        };
+        self.clock.moments(time).into_iter().map(count).collect()
+    }
+}
+
+#[test]
+fn after_a_clock_has_come_back_each_true_time_names_exactly_its_entries_and_each_age_is_true() {
+    let mut jumps = 0;
+    for seed in 0..300 {
+        let mut chance = Chance(seed);
+        let mut log = Log::new();
+        for _ in 0..6 {
+            for error in [chance.one_of(&[-400 * DAY, -DAY, -DAY / 50, DAY / 50, DAY, 400 * DAY]), 0] {
+                for _ in 0..=chance.below(4) {
+                    log.steady += chance.one_of(&[0, 600, 4000, 100_000]) * SECOND;
+                    log.append(error, 1 + chance.below(3));
+                }
+            }
+        }
+        jumps += log.clock.jumps.len();
+        for (before, (stamp, true_time)) in log.entries.iter().enumerate() {
+            assert_eq!(log.places(true_time - 1), [before], "seed {seed}");
+            assert_eq!(log.places(*true_time), [before + 1], "seed {seed}");
+            assert_eq!(log.clock.true_time(*stamp), *true_time, "seed {seed}");
+            assert_eq!(log.clock.without_jumps(*stamp), *true_time, "seed {seed}");
+        }
+    }
+    assert!(jumps > 1000, "{jumps}");
+}
+
+#[test]
+fn whatever_a_clock_does_an_entry_is_as_old_as_the_log_has_run_and_its_date_names_it() {
+    let mut twice = 0;
+    for seed in 0..300 {
+        let mut chance = Chance(seed);
+        let mut log = Log::new();
+        for _ in 0..15 {
+            let error = (chance.u64() % 2000).cast_signed() * 3600 * SECOND.cast_signed() - 40 * DAY;
+            for _ in 0..=chance.below(3) {
+                log.steady += chance.one_of(&[0, 4000, 400_000]) * SECOND;
+                log.append(error, 1 + chance.below(3));
+            }
+        }
+        for (before, (stamp, true_time)) in log.entries.iter().enumerate() {
+            let age = log.clock.now - log.clock.without_jumps(*stamp);
+            assert_eq!(age, START + log.steady - true_time, "seed {seed}");
+            let places = log.places(log.clock.true_time(*stamp));
+            assert!(places.contains(&(before + 1)), "seed {seed}: {before} is none of {places:?}");
+            twice += usize::from(places.len() > 1);
+        }
+    }
+    assert!(twice > 100, "{twice}");
+}
+
+#[test]
+fn a_pause_between_a_jump_and_its_return_hides_neither_and_many_pauses_push_no_long_jump_out() {
+    let mut log = Log::new();
+    let pause = 600 * SECOND.cast_signed();
+    log.append(400 * DAY, 1);
+    for count in 1..=200 {
+        log.append(400 * DAY + count * pause, 1);
+    }
+    assert_eq!(log.clock.jumps.len(), LogClock::JUMPS_MAX);
+    log.append(200 * pause, 1);
+    assert_eq!(log.clock.now, (START + log.steady).saturating_add_signed(200 * pause));
+    assert_eq!(log.clock.true_time(log.entries[0].0), log.entries[0].1);
+}
+
+#[test]
+fn the_time_stands_still_for_a_small_step_back_and_is_right_again_after_it() {
+    let mut log = Log::new();
+    log.append(30 * SECOND.cast_signed(), 1);
+    (0..40).for_each(|_| log.append(0, 1));
+    assert!(log.clock.jumps.is_empty() && log.entries.is_sorted_by_key(|(stamp, _)| stamp.time));
+    assert_eq!(log.clock.now, START + log.steady);
 }

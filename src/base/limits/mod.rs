@@ -34,6 +34,9 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 40;
 /// Chunks of the largest segment.
 pub const SEGMENT_CHUNKS_MAX: u64 = SEGMENT_BYTES_MAX / CHUNK_BYTES as u64;
 
+/// Largest difference of two clocks that agree. A time that changes by more has jumped. Apply depends on this value.
+pub const CLOCK_TOLERANCE: Nanos = Nanos::from_secs(60);
+
 /// Alignment of every registered buffer, and of direct I/O unless the file system asks for less.
 pub const IO_ALIGNMENT: usize = 4096;
 /// Default number of buffers in a core's registered slab. Each buffer holds one chunk.

@@ -43,7 +43,9 @@ mod tests {
     fn a_key_is_due_at_the_first_midnight_after_its_days() {
         let day = DAY.as_secs();
         let written = UnixNanos((100 * day + 1) * Nanos::SECOND.0);
-        let is_due = |days, now: u64| written <= Due { prefix: "", days }.cutoff(UnixNanos(now * Nanos::SECOND.0)).until;
+        let is_due = |days, now: u64| {
+            written <= Due { prefix: "", days }.cutoff(UnixNanos(now * Nanos::SECOND.0)).until
+        };
         assert!(!is_due(3, 104 * day - 1) && is_due(3, 104 * day));
         assert!(!is_due(u32::MAX, 20_000 * day));
     }

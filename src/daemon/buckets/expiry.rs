@@ -91,13 +91,7 @@ pub fn expire(engine: Engine) -> io::Result<Job> {
 
 impl Round {
     /// Walks the buckets of a shard that have not had this hour's walk `before`.
-    fn at_shard(
-        &mut self,
-        engine: &Engine,
-        signal: &JobSignal,
-        id: ShardId,
-        before: &BTreeSet<Walked>,
-    ) {
+    fn at_shard(&mut self, engine: &Engine, signal: &JobSignal, id: ShardId, before: &BTreeSet<Walked>) {
         let Ok(shard) = members::handle(engine, id.0) else { return };
         // The shard is elsewhere, or has a problem of its own.
         let Ok(buckets) = block_on(ruled_buckets(&shard.stale())) else { return };
@@ -175,8 +169,13 @@ impl Walk<'_> {
         while let Some(from) = position.clone() {
             self.check_signal()?;
             let stale = self.shard.stale();
-            let page =
-                block_on(old_uploads(&stale, self.record, due.prefix.to_owned(), from, due.cutoff(self.present)))?;
+            let page = block_on(old_uploads(
+                &stale,
+                self.record,
+                due.prefix.to_owned(),
+                from,
+                due.cutoff(self.present),
+            ))?;
             for upload in &page.found {
                 commit(self.shard, || upload.end_with(self.batch()))?;
                 tracing::info!(bucket = self.bucket, key = ?upload.key, days = due.days, "an upload has expired");

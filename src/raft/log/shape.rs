@@ -125,6 +125,16 @@ mod tests {
     use crate::base::ids::{LogIndex, Term, UnixNanos};
 
     #[test]
+    fn a_jump_reads_back_and_a_date_that_is_too_short_for_one_is_refused() {
+        let command = CommandBytes::with_jump(b"command", CommandFormat::V16, UnixNanos(99), UnixNanos(77));
+        let read = |bytes: &[u8]| CommandBytes::copy_of(bytes).with_own_date();
+        let back = read(command.stored()).expect("it has a date");
+        assert_eq!((&*back, back.format(), back.switches()), (&b"command"[..], CommandFormat::V16, true));
+        assert_eq!((back.jumped_from(), back.time()), (Some(UnixNanos(99)), Some(UnixNanos(77))));
+        assert_eq!(read(&command.stored()[8..]), None);
+    }
+
+    #[test]
     fn a_dated_command_reads_back_with_its_format_and_a_record_without_a_valid_date_is_refused() {
         let point = LogPosition { term: Term(2), index: LogIndex(5) };
         let read = |record: &Record<'_>| {

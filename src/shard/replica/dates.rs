@@ -64,7 +64,9 @@ impl Dates {
             let floor = carried.map(|time| UnixNanos(time.0.saturating_sub(CLOCK_TOLERANCE.0)));
             self.clocks.lowest_from(floor, now).or(carried).unwrap_or(now.wall)
         });
-        clock.map_or(Date { time: present, jumped_from: None }, |clock| dating.date(clock, present, now.steady))
+        clock.map_or(Date { time: present, jumped_from: None }, |clock| {
+            dating.date(clock, present, now.steady)
+        })
     }
 }
 

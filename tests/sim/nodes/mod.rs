@@ -15,6 +15,7 @@ mod campaign;
 mod cases;
 mod checks;
 mod churn;
+mod clocks;
 mod cluster;
 mod compacted;
 mod cut_leases;

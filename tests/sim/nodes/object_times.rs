@@ -1,12 +1,15 @@
-//! Times of objects, on hosts whose clocks differ.
+//! Times of objects, on hosts whose clocks differ, before a shard's switch. `clocks` has the time after it.
 
 use ringway::{Batch, NodeId};
 use support::chance::Chance;
 use support::seeds::Seeds;
 
+use crate::simulator::SimOptions;
+
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::object_reads::{found, handle};
+use super::host::{Shape, three};
+use super::object_reads::handle;
 use super::{secs, seeds};
 
 const SECOND: u64 = 1_000_000_000;
@@ -20,10 +23,12 @@ fn put(cluster: &mut Cluster, node: u64, key: &str) -> Result<u64, Found> {
 
 /// Regression test: an overwrite at a node with a slow clock moved `Last-Modified` back, and readers got 304.
 #[test]
-fn the_time_of_a_key_goes_on_at_nodes_with_slow_clocks_and_a_broken_clock_spoils_no_other_key() {
+fn below_level_20_the_time_of_a_key_goes_on_at_slow_clocks_and_a_broken_clock_spoils_no_other_key() {
     seeds::campaign(Seeds::one_of(1..=16), |seed| {
         let mut chance = Chance(seed);
-        let mut cluster = found(seed)?;
+        let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { is_old: true, ..three() });
+        cluster.working = false;
+        cluster.go_on(secs(5))?;
         for node in [2, 3] {
             cluster.sim.host(NodeId(node)).wall = -(SECOND as i64) * (5 + chance.below(800) as i64);
         }

@@ -56,5 +56,6 @@ pub use faults::{Crash, Fault, How, Rule};
 pub use harness::{Ended, Sim, twice};
 pub use job::OpKind;
 pub use net::{Link, Wall};
+pub use node::WALL_START_SECONDS;
 pub use options::{DiskOptions, NetOptions, SimOptions};
 pub use rng::{Chance, Rng};

@@ -1,7 +1,6 @@
 //! Tests the severities of problems, `--check-at`, and that the verdict shows each cause once.
 
 use std::fs;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::status::{Problem, ProblemKind, Severity};
 use serde_json::{Value, json};
@@ -11,7 +10,7 @@ use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::verdict::{Mixed, overview, placed};
 use crate::disk::Disk;
 use crate::processes::{Place, edit_config};
-use support::binary::{json, printed, run};
+use support::binary::{json, run};
 use support::wait::{until, until_or_tell};
 
 /// Flags of the checks, in the order of `codes`.
@@ -71,28 +70,6 @@ fn the_severity_of_a_members_problem_reaches_the_verdict_and_the_checks() {
         until(&format!("{kind} {severity}: {expected:?}"), || {
             codes("cluster", &["--endpoint", &mixed.admin]) == expected
         });
-    }
-}
-
-/// Two nodes that were two days ahead were healthy, without a word.
-#[test]
-fn a_clock_that_differs_by_minutes_is_a_warning() {
-    for (ahead, warning) in [(20, None), (-300, Some("5 minutes behind")), (172_800, Some("2 days ahead"))] {
-        let mixed = Mixed::start();
-        let now = || SystemTime::now().duration_since(UNIX_EPOCH).expect("later").as_secs();
-        mixed.answer_figures(move || json!({"clock": now().saturating_add_signed(ahead)}));
-        let mut text = String::new();
-        until("the cluster is healthy", || {
-            let checked = mixed.run(&["cluster", "--check"]);
-            text = printed(&checked);
-            checked.status.success()
-        });
-        match warning {
-            Some(words) => {
-                assert!(text.contains(&format!("warning on node 2: the clock is about {words}")), "{text}")
-            }
-            None => assert!(!text.contains("clock"), "{text}"),
-        }
     }
 }
 

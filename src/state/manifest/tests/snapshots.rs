@@ -47,6 +47,36 @@ fn an_empty_state_has_a_snapshot_too() {
 }
 
 #[test]
+fn after_the_switch_only_a_jump_lowers_the_time_and_a_snapshot_keeps_the_jumps() {
+    let hours = |count: u64| UnixNanos(count * 3_600_000_000_000);
+    let mut state = State::new();
+    let enter = |state: &mut State, index, reading: Option<u64>, switches| {
+        let index = LogIndex(index);
+        state.dated(index, reading.map(hours), switches, |state| state.apply(index, &[]));
+        state.clock().map(|clock| UnixNanos(clock.now))
+    };
+    assert_eq!(enter(&mut state, 1, Some(900), false), Some(hours(900)));
+    assert_eq!(enter(&mut state, 2, Some(50), true), Some(hours(50)), "the switch ends a wrong time");
+    state.end_era();
+    for (index, reading, switches) in [(3, None, false), (4, Some(900), false), (5, Some(10), true)] {
+        assert_eq!(enter(&mut state, index, reading, switches), Some(hours(50)));
+    }
+    state.jump(LogIndex(6), hours(51), hours(10));
+    assert_eq!(enter(&mut state, 6, Some(10), true), Some(hours(10)));
+    let installed = install(&parts(&mut state, 500)).expect("our own");
+    assert_eq!(installed.clock().map(|clock| clock.jumps.len()), Some(1));
+    assert_eq!(installed.clock(), state.clock());
+    assert_eq!(state.time_of_put(hours(3), None), hours(10));
+    let later = UnixNanos(hours(10).0 + 1);
+    assert_eq!(state.time_of_put(hours(3), Some(later)), later);
+    assert_eq!(
+        state.time_of_put(hours(3), Some(hours(11))),
+        hours(10),
+        "a broken clock's time does not stick"
+    );
+}
+
+#[test]
 fn the_time_of_the_log_and_of_each_entry_outlasts_a_snapshot() {
     for seed in 0..20 {
         let mut chance = Chance(seed);

@@ -50,6 +50,7 @@ impl Run {
             self.end_where(|span| span.is_down() && !span.item.is_recovery());
             self.work(millis(100))?;
         }
+        self.set_wrong_clock(seed);
         self.race_for_buckets(seed);
         self.change_keys(seed);
         let mut aim = self.aim();

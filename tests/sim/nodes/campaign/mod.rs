@@ -14,6 +14,7 @@
 mod broken;
 mod bucket_clients;
 mod buckets;
+mod clocks;
 mod commands;
 mod copies;
 mod events;

@@ -52,7 +52,9 @@ items! {
         /// During each fault, a node lacks descriptors or memory.
         Shortage,
         /// Operators restore the objects of a backup through any node, beside the clients of objects.
-        Restores;
+        Restores,
+        /// The clock of one node is days off, and jumps before each event.
+        WrongClock;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -104,6 +106,17 @@ items! {
 /// Items that need `Objects`, each with the percentage of such seeds that have it.
 const OF_OBJECTS: [(Item, u64); 4] =
     [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60), (Item::Restores, 60)];
+
+/// Items with which one clock may decide: in a former release, in a majority of one node, or in an engine's files.
+const TRUSTING_ONE_CLOCK: [Item; 7] = [
+    Item::Upgrade,
+    Item::Leave,
+    Item::Vote,
+    Item::Replicas,
+    Item::RecoverShard,
+    Item::RecoverCluster,
+    Item::Markers,
+];
 
 /// Returns the kinds of events that the table of pairs has.
 pub fn event_kinds() -> Vec<Item> {
@@ -178,6 +191,8 @@ impl Plan {
         );
         let (first, second) = pair_of(seed);
         items.extend([first, second].into_iter().flat_map(|item| [Some(item), item.need()]).flatten());
+        let outvotes_clock = !items.iter().any(|item| TRUSTING_ONE_CLOCK.contains(item));
+        items.extend((outvotes_clock && Rng::new(seed ^ 0xc10c).coin()).then_some(Item::WrongClock));
         drop_idle(&mut items);
         let kinds: Vec<Item> = items
             .iter()

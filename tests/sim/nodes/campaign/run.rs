@@ -23,6 +23,7 @@ use crate::simulator::{Rng, SimOptions};
 
 use super::bucket_clients::check_keys;
 use super::buckets::Buckets;
+use super::clocks::check_date;
 use super::commands::Orders;
 use super::copies::Copies;
 use super::faults::Span;
@@ -131,6 +132,7 @@ impl Run {
         let pasts = Pasts::default();
         let removals = Rc::clone(&pasts.removals);
         let (observer, holders) = (Rc::clone(&ledger), Rc::clone(&objects.holders));
+        let has_wrong_clock = plan.has(Item::WrongClock);
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
         cluster.checks.borrow_mut().observer = Some(Box::new(move |shard, changes, state| {
             check_writer(shard, changes, state)?;
@@ -138,6 +140,9 @@ impl Run {
             removals.borrow_mut().note(shard, changes, state);
             check_parts(shard, changes, state)?;
             check_times(shard, changes, state)?;
+            if has_wrong_clock {
+                check_date(shard, state)?;
+            }
             check_restored(shard, changes)?;
             holders.borrow_mut().insert((shard, state.applied()), state.fence().writer.holder);
             if shard == SHARD { observer.borrow_mut().applied(state) } else { Ok(()) }

@@ -65,7 +65,7 @@ fn restart(store: &mut Store, node: u64, days: u32) {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_old_keys_go_to_the_trash_by_the_clocks_of_a_majority_and_written_ones_stay() {
+fn slow_old_keys_go_by_the_clocks_of_a_majority_and_one_wrong_clock_only_takes_its_node_out() {
     if !has_program("faketime") {
         return support::skip("faketime, for a clock that jumps");
     }
@@ -88,24 +88,59 @@ fn slow_old_keys_go_to_the_trash_by_the_clocks_of_a_majority_and_written_ones_st
     };
 
     restart(&mut store, 3, 3);
-    // Only the node whose clock is ahead first may delete. It has to notice that another one catches up.
-    store.fleet.retry_line(2, "cluster lease writer --mode automatic");
-    store.fleet.retry_line(2, "cluster hand-over writer --to 3");
+    let is_in_balancer = |node| store.request(node, "GET /-/ready").send(b"").status == 200;
+    store.fleet.wait("only the node with the wrong clock takes no clients", |_| {
+        [1, 2, 3].map(is_in_balancer) == [true, true, false]
+    });
+    store.fleet.wait("the healthy cluster warns of that clock", |fleet| {
+        let checked = fleet.run(1, &["cluster", "--check"]);
+        let warning = "warning on node 3: the clock is about 3 days ahead";
+        checked.status.success() && support::binary::printed(&checked).contains(warning)
+    });
     sleep(TWO_LOOKS);
     assert_eq!(counts(&store, 3), json!([453, 2]), "one clock is no majority");
     let later = |store: &Store, line: &str| {
         let request = || Request { time: SystemTime::now() + 3 * DAY, ..store.request(3, line) };
         store.fleet.wait_some(line, |_| Some(request().send(b"")).filter(|reply| reply.status < 500))
     };
+    // This key gets the time of the other two clocks, and goes with the old ones.
     later(&store, "PUT /data/logs/again").succeeded();
     restart(&mut store, 2, 3);
-    store.fleet.wait("the old keys and the upload go", |_| counts(&store, 3) == json!([3, 1]));
+    store.fleet.wait("the old keys and the upload go", |_| counts(&store, 3) == json!([2, 1]));
+    later(&store, "PUT /data/logs/again").succeeded();
     assert_eq!(later(&store, "GET /data?list-type=2").all("Key"), ["log", "logs/again", "slow/a"]);
     assert_eq!(store.row(3, "other")["objects"], 1);
 
-    store.fleet.retry_line(3, "cluster lease writer --mode off");
     store.fleet.retry_line(3, "trash restore data/logs/7");
     (2..=3).for_each(|node| restart(&mut store, node, 3));
     sleep(TWO_LOOKS);
     assert_eq!(later(&store, "GET /data/logs/7").status, 200, "a restored key has its days again");
+}
+
+/// Regression test: a sole node took a jump of its clock for the age of its keys.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_keys_of_a_sole_node_expire_by_its_running_time_and_not_by_a_jump() {
+    if !has_program("faketime") {
+        return support::skip("faketime, for a clock that jumps");
+    }
+    let mut store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    store.put(1, "data/a", 1, 10);
+    store.done(1, "PUT /data?lifecycle=", &rules(&[("", 1)]));
+    restart(&mut store, 1, 400);
+    sleep(TWO_LOOKS);
+    assert_eq!(store.row(1, "data")["objects"], 1);
+
+    // From here on, a change of the clock counts as running time.
+    store.fleet.kill(1);
+    let root = store.fleet.root.join("node-1");
+    store.fleet.start_with(1, |command| {
+        crate::cluster::clock_jumps::with_clock(command, &root).env("DONT_FAKE_MONOTONIC", "0");
+    });
+    store.fleet.all_ready();
+    support::binary::write(&root, "clock.new", b"+403d");
+    std::fs::rename(root.join("clock.new"), root.join("clock")).expect("renamed");
+    store.fleet.wait("the key has expired", |_| store.row(1, "data")["objects"] == 0);
 }
