@@ -3,7 +3,7 @@
 //! - `plan` has the choices of a seed, and `run` drives the cluster and its engines in steps.
 //! - `files`, `queue`, `registers`, `objects` and `growing` are the engines, each with the checker of its answers.
 //!   The engine with markers is `nodes::markers`. `buckets` and `bucket_clients` do what the endpoint for S3 does.
-//! - `pasts` checks the notes that the trashes have of those buckets.
+//! - `notes` checks the notes that the trashes have of those buckets.
 //! - `events` orders what happens: `faults`, `losses`, `commands` and `recoveries`.
 //! - `copies` checks each deletion. `progress` checks the shards while some trouble stays, and `settle` after it.
 //! - `pairs` counts what has really overlapped. `verdict` has the tests, and reduces a seed that fails.
@@ -23,9 +23,9 @@ mod files;
 mod growing;
 mod keys;
 mod losses;
+mod notes;
 mod objects;
 mod pairs;
-mod pasts;
 mod plan;
 mod progress;
 mod queue;

@@ -33,11 +33,11 @@ use super::growing::logs::Logs;
 use super::growing::readers::Reader;
 use super::growing::{PATHS, SHARD};
 use super::keys::KeyNotes;
+use super::notes::Notes;
 use super::objects::entries::{check_parts, check_times};
 use super::objects::restores::check_restored;
 use super::objects::writes::Objects;
 use super::pairs::Overlaps;
-use super::pasts::Pasts;
 use super::plan::{Item, Plan};
 use super::queue::{COMPACTED, Queued};
 use super::recoveries::Recovery;
@@ -76,7 +76,7 @@ pub struct Run {
     pub objects: Objects,
     pub buckets: Buckets,
     pub keys: Rc<RefCell<KeyNotes>>,
-    pub pasts: Pasts,
+    pub notes: Notes,
     pub queued: Queued,
     pub markers: Option<Markers>,
     /// Times until which engines of sealed files work, and work much.
@@ -129,8 +129,8 @@ impl Run {
         }
         let ledger = Rc::new(RefCell::new(Ledger::default()));
         let objects = Objects::default();
-        let pasts = Pasts::default();
-        let removals = Rc::clone(&pasts.removals);
+        let notes = Notes::default();
+        let removals = Rc::clone(&notes.removals);
         let (observer, holders) = (Rc::clone(&ledger), Rc::clone(&objects.holders));
         let has_wrong_clock = plan.has(Item::WrongClock);
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
@@ -170,7 +170,7 @@ impl Run {
             objects,
             buckets: Buckets::default(),
             keys: Rc::default(),
-            pasts,
+            notes,
             queued: Queued::default(),
             works_until: Nanos(0),
             hurries_until: Nanos(0),
@@ -248,7 +248,7 @@ impl Run {
             self.step_registers()?;
             self.step_objects()?;
             self.step_buckets();
-            self.check_pasts()?;
+            self.check_notes()?;
             self.step_engines()?;
             self.step_readers()?;
             if self.plan.has(Item::Log) {

@@ -33,7 +33,7 @@ const STEPS: u32 = 10;
 
 /// Removals from the bucket of each shard, and the ranges that no node may forget.
 #[derive(Default)]
-pub struct Pasts {
+pub struct Notes {
     pub removals: Rc<RefCell<Removals>>,
     /// Era and ranges up to the last snapshot of each node.
     durable: BTreeMap<(NodeId, ShardId), (u64, Vec<NotedRange>)>,
@@ -63,28 +63,28 @@ impl Removals {
 
 impl Run {
     /// Checks that each node has the note of every removal in its ranges, and keeps the ranges that a snapshot covers.
-    pub fn check_pasts(&mut self) -> Result<(), Found> {
-        self.pasts.steps += 1;
+    pub fn check_notes(&mut self) -> Result<(), Found> {
+        self.notes.steps += 1;
         if !self.plan.has(Item::Buckets)
             || !self.plan.has(Item::Trash)
-            || !self.pasts.steps.is_multiple_of(STEPS)
+            || !self.notes.steps.is_multiple_of(STEPS)
         {
             return Ok(());
         }
         for node in self.cluster.nodes() {
-            self.cluster.shards().into_iter().try_for_each(|shard| self.check_past(node, shard))?;
+            self.cluster.shards().into_iter().try_for_each(|shard| self.check_notes_of(node, shard))?;
         }
         Ok(())
     }
 
-    fn check_past(&mut self, node: NodeId, id: ShardId) -> Result<(), Found> {
+    fn check_notes_of(&mut self, node: NodeId, id: ShardId) -> Result<(), Found> {
         let Some(shard) = self.cluster.shard(node, id) else { return Ok(()) };
         let Some((era, ranges, notes)) = shard.store().trash.notes_of_bucket(BUCKET) else { return Ok(()) };
         let noted = BTreeSet::from_iter(notes.iter().filter_map(|note| {
             let life = note.past.life()?;
             Some((note.version.id, life.era, life.began, life.ended))
         }));
-        let removals = self.pasts.removals.borrow();
+        let removals = self.notes.removals.borrow();
         for range in &ranges {
             let later = removals.0.range((id, era, range.from.index + 1, SegmentId::default())..);
             let mut inside = later.take_while(|(key, _)| (key.0, key.1, key.2) <= (id, era, range.to));
@@ -103,7 +103,7 @@ impl Run {
         let covers = |earlier: &NotedRange| {
             ranges.iter().any(|range| range.from.index <= earlier.from.index && earlier.to <= range.to)
         };
-        let earlier = self.pasts.durable.get(&(node, id)).filter(|(of, _)| *of == era || ranges.is_empty());
+        let earlier = self.notes.durable.get(&(node, id)).filter(|(of, _)| *of == era || ranges.is_empty());
         if let Some(lost) = earlier.and_then(|(_, earlier)| earlier.iter().find(|range| !covers(range))) {
             return Err(found(
                 "bucket_ranges",
@@ -112,7 +112,7 @@ impl Run {
         }
         let snapshot = shard.group().figures().snapshot.map_or(0, |(at, _)| at.index.0);
         let durable = ranges.iter().map(|range| NotedRange { to: range.to.min(snapshot), ..*range });
-        self.pasts
+        self.notes
             .durable
             .insert((node, id), (era, durable.filter(|range| range.from.index < range.to).collect()));
         Ok(())
