@@ -7,13 +7,14 @@ use std::io::Write;
 use std::rc::Rc;
 
 use ringway::cluster::Level;
+use ringway::internal::buckets::{BUCKET_SETTINGS, bucket_of};
 use ringway::internal::{CoreProbe, Watch};
 use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, GENERATION_INDEX_LEAP, PROPOSALS_IN_FLIGHT_MAX};
-use ringway::manifest::{Change, Entry, State, UPLOADS_PREFIX};
+use ringway::manifest::{Change, Changes, Entry, State, UPLOADS_PREFIX, VERSIONS_PREFIX};
 use ringway::raft::{Applied, Group, GroupConfig, GroupRole, Machine};
 use ringway::segment::Sabotage;
 use ringway::shard::Shard;
-use ringway::status::GroupId;
+use ringway::status::{GroupId, UnixNanos};
 use ringway::uring::{Core, Priority};
 use ringway::{Digest, LogIndex, NodeId, SegmentId, ShardId};
 
@@ -22,9 +23,11 @@ use crate::simulator::check::{
     OneLeader, SharesRespected, Verdict, WatermarkOrder, Watermarks,
 };
 use crate::simulator::trace::hash;
+use crate::simulator::world::SharedWorld;
 
 use super::fetched::Budget;
 use super::follow::{Follower, follow};
+use super::past::model::Past;
 use super::readers::read_versions;
 use super::secs;
 
@@ -39,7 +42,9 @@ pub const BUCKET_RECORD: &str = ".ringway-buckets/bucket";
 
 /// Returns whether clients put a path, so that it has no origin.
 pub fn is_object(path: &str) -> bool {
-    [OBJECTS, BUCKET, BUCKET_RECORD, UPLOADS_PREFIX].iter().any(|beginning| path.starts_with(beginning))
+    [OBJECTS, BUCKET, BUCKET_RECORD, BUCKET_SETTINGS, UPLOADS_PREFIX, VERSIONS_PREFIX]
+        .iter()
+        .any(|beginning| path.starts_with(beginning))
 }
 
 /// One change of the manifest, in the checkers' own types.
@@ -73,7 +78,9 @@ pub struct Checks {
     pub overlaid: BTreeSet<(NodeId, GroupId, SegmentId)>,
     /// First violation.
     pub found: Option<Found>,
-    /// Changes by every committed entry.
+    /// Model of the buckets of each shard that a node has begun.
+    pasts: BTreeMap<ShardId, Past>,
+    /// Changes by every committed entry, with the versions that it keeps.
     pub log: BTreeMap<(GroupId, LogIndex), Vec<Fact>>,
     /// Entries that each process has applied: the index of its snapshot, and the entries after it.
     pub applied: BTreeMap<(NodeId, GroupId), (LogIndex, BTreeMap<LogIndex, u64>)>,
@@ -122,6 +129,7 @@ impl Default for Checks {
             shares: SharesRespected::default(),
             overlaid: BTreeSet::new(),
             found: None,
+            pasts: BTreeMap::new(),
             log: BTreeMap::new(),
             applied: BTreeMap::new(),
             installed: 0,
@@ -150,27 +158,57 @@ impl Checks {
         self.taken.iter().any(|(of, last)| *of == group && is_after(*last))
     }
 
-    fn command(&mut self, node: NodeId, shard: ShardId, index: LogIndex, changes: &[Change], entry: u64) {
+    pub fn past(&self, shard: ShardId) -> &Past {
+        &self.pasts[&shard]
+    }
+
+    /// Compares the buckets in a node's manifest with the model.
+    pub fn compare_past(&mut self, node: NodeId, shard: ShardId, state: &State) {
+        if !self.is_void(shard.group(), state.applied())
+            && let Err(Found { checker, what }) = self.past(shard).compare(state)
+        {
+            self.found.get_or_insert(Found { checker, what: format!("node {node}, shard {shard}: {what}") });
+        }
+    }
+
+    /// Tells the model of the buckets an entry that a node has applied at this true time.
+    fn note_past(&mut self, node: NodeId, shard: ShardId, changes: &Changes, state: &State, now: UnixNanos) {
+        let is_foreseen = self.taken.iter().any(|(group, _)| *group == shard.group());
+        if let Err(found) = self.pasts.entry(shard).or_default().apply(changes, state, now, is_foreseen) {
+            self.found.get_or_insert(found);
+        }
+        if changes.came().chain(changes.went()).any(|entry| bucket_of(entry.path().as_str()).is_some()) {
+            self.compare_past(node, shard, state);
+        }
+    }
+
+    fn command(&mut self, node: NodeId, shard: ShardId, index: LogIndex, changes: &Changes, entry: u64) {
         let group = shard.group();
         let verdict = self.commits.committed(node, group, index, entry);
         self.hold("no_lost_commit", verdict);
         let own = self.applied.entry((node, group)).or_default();
         own.1.insert(index, entry);
-        let facts: Vec<Fact> = changes.iter().filter_map(fact).collect();
+        let facts: Vec<Fact> = changes
+            .of_operations
+            .iter()
+            .filter_map(fact)
+            .chain(changes.kept.iter().map(|version| fact_of(version, true)))
+            .collect();
         let deletes_once = self.observer.is_none();
         let is_unique =
             |fact: &&Fact| fact.content.map_or(deletes_once, |(_, _, bytes)| bytes >= TELLING_BYTES);
         for fact in facts.iter().filter(is_unique).filter(|fact| !fact.path.starts_with(OBJECTS)) {
-            let verdict = self.once.changed(group, index, &fact.path, fact.content.map(|(_, root, _)| root));
-            self.hold("applied_once", verdict);
+            let content = fact.content.map(|(_, root, _)| root);
+            if !self.past(shard).may_repeat(&fact.path, content, index) {
+                let verdict = self.once.changed(group, index, &fact.path, content);
+                self.hold("applied_once", verdict);
+            }
         }
         self.log.entry((group, index)).or_insert(facts);
-        for change in changes {
-            if let Change::Registered(entry) | Change::Updated { entry, .. } = change {
-                self.bytes.committed(shard, entry.path().as_str(), entry.root, entry.bytes);
-                if entry.bytes >= TELLING_BYTES {
-                    self.older.committed(shard, index, entry.path().as_str(), entry.root);
-                }
+        for entry in changes.came() {
+            self.bytes.committed(shard, entry.path().as_str(), entry.root, entry.bytes);
+            if entry.bytes >= TELLING_BYTES {
+                self.older.committed(shard, index, entry.path().as_str(), entry.root);
             }
         }
     }
@@ -184,17 +222,21 @@ impl Checks {
     fn begins_with(&mut self, node: NodeId, shard: ShardId, state: &State) {
         self.applied.insert((node, shard.group()), (state.applied(), BTreeMap::new()));
         self.state(node, shard, state);
+        self.compare_past(node, shard, state);
     }
 }
 
 fn fact(change: &Change) -> Option<Fact> {
-    let (entry, is_there) = match change {
-        Change::Registered(entry) | Change::Updated { entry, .. } => (entry, true),
-        Change::Deleted { entry, .. } => (entry, false),
-        Change::Unchanged { .. } => return None,
-    };
+    match change {
+        Change::Registered(entry) | Change::Updated { entry, .. } => Some(fact_of(entry, true)),
+        Change::Deleted { entry, .. } => Some(fact_of(entry, false)),
+        Change::Unchanged { .. } => None,
+    }
+}
+
+fn fact_of(entry: &Entry, is_there: bool) -> Fact {
     let content = is_there.then_some((entry.id, entry.root, entry.bytes));
-    Some(Fact { path: entry.path().as_str().to_owned(), content })
+    Fact { path: entry.path().as_str().to_owned(), content }
 }
 
 /// Returns a digest of all parts of a manifest on which replicas must agree.
@@ -216,6 +258,9 @@ pub fn digest_of(state: &State) -> u64 {
         numbers.iter().for_each(|number| all.extend(number.to_le_bytes()));
         all.extend(path.bytes());
         all.extend(entry.root.0);
+        if let Some(kept) = entry.kept() {
+            all.extend(kept.ran.0.to_le_bytes());
+        }
     }
     for session in state.sessions() {
         write!(all, "{session:?}").expect("it is memory");
@@ -224,6 +269,11 @@ pub fn digest_of(state: &State) -> u64 {
         write!(all, "{file:?}").expect("it is memory");
     }
     all.extend(state.floor().unwrap_or_default().0.to_le_bytes());
+    let (tick, ran) = state.last_tick();
+    let horizon = state.horizon(BUCKET).unwrap_or_default();
+    let held = state.held_at(BUCKET).unwrap_or_default();
+    let past = [tick.index, tick.time, ran.0, horizon.index, horizon.time, held.0, state.erased_at().0];
+    past.iter().for_each(|number| all.extend(number.to_le_bytes()));
     hash(&all)
 }
 
@@ -232,6 +282,7 @@ pub struct Watcher {
     pub node: NodeId,
     pub life: u32,
     pub checks: SharedChecks,
+    pub world: SharedWorld,
     pub probes: Rc<RefCell<Vec<CoreProbe>>>,
     pub sabotage: Sabotage,
     /// Size of a log file, and the most entries that a leader sends at once.
@@ -245,6 +296,7 @@ pub struct Watcher {
 impl Watcher {
     /// Starts the checkers and the readers of a shard.
     fn follow(&self, shard: &Shard, opening: u32) {
+        self.checks.borrow_mut().compare_past(self.node, shard.id(), &shard.group().machine().borrow());
         watch_group(&Core::current(), self.node, shard.id().group(), shard.group().clone(), &self.checks);
         shard.spawn_call(follow(self.node, shard.clone(), Rc::clone(&self.checks)));
         if self.checks.borrow().reads_versions && self.cut_shard != Some(shard.id()) {
@@ -262,7 +314,9 @@ impl Watch for Watcher {
             Applied::Command { index, effect, state } => {
                 // `repeated` is not compared: a process may keep or forget the outcome of an earlier command.
                 let entry = hash(format!("{:?} {:?}", effect.outcome, effect.changes).as_bytes());
-                checks.command(self.node, shard, *index, &effect.changes.of_operations, entry);
+                let now = self.world.borrow().true_time();
+                checks.note_past(self.node, shard, &effect.changes, state, now);
+                checks.command(self.node, shard, *index, &effect.changes, entry);
                 checks.state(self.node, shard, state);
                 let observed = checks
                     .observer
@@ -277,12 +331,8 @@ impl Watch for Watcher {
                     here.as_ref().is_some_and(|shard| shard.store().is_held(entry.id, entry.root))
                 };
                 let budget = checks.budgets.entry((self.node, shard.group())).or_default();
-                for change in &effect.changes.of_operations {
-                    if let Change::Registered(entry) | Change::Updated { entry, .. } = change
-                        && !is_here(entry)
-                    {
-                        budget.came(self.life, entry);
-                    }
+                for entry in effect.changes.came().filter(|entry| !is_here(entry)) {
+                    budget.came(self.life, entry);
                 }
             }
             Applied::Passed { .. } => {}
@@ -346,7 +396,9 @@ impl Watch for Watcher {
 
 /// Records the start of a process. The entries that its disk restores come before those that it applies.
 pub fn begins(checks: &SharedChecks, node: NodeId, shard: ShardId) {
-    checks.borrow_mut().applied.insert((node, shard.group()), (LogIndex(0), BTreeMap::new()));
+    let mut checks = checks.borrow_mut();
+    checks.applied.insert((node, shard.group()), (LogIndex(0), BTreeMap::new()));
+    checks.pasts.entry(shard).or_default();
 }
 
 fn watch_group<M: Machine>(core: &Core, node: NodeId, id: GroupId, group: Group<M>, checks: &SharedChecks) {
@@ -404,8 +456,10 @@ pub fn observe(node: NodeId, life: u32, shard: &Shard, checks: &mut Checks) {
     checks.hold("watermark_order", verdict);
     let machine = shard.group().machine();
     let machine = machine.borrow();
+    // No watermark waits for the past.
     let lacks = machine.entries(None).find(|entry| {
-        !shard.store().is_held(entry.id, entry.root)
+        entry.kept().is_none()
+            && !shard.store().is_held(entry.id, entry.root)
             && !shard.health.is_damaged(entry.id)
             && !checks.overlaid.contains(&(node, group, entry.id))
     });

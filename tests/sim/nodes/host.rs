@@ -115,6 +115,8 @@ pub struct Host {
     pub sections: Vec<ShardId>,
     /// Number of copies in the configuration of the next process. 0 means none.
     pub copies: u32,
+    /// Limits of the next process's trash, if the shape has one.
+    pub trash: TrashRules,
     /// Ports in the node's configuration that differ from `PORT`.
     pub ports: BTreeMap<NodeId, u16>,
 }
@@ -165,6 +167,7 @@ impl Host {
             is_old: false,
             sections: Vec::new(),
             copies: 0,
+            trash: TrashRules::default(),
             ports: BTreeMap::new(),
         }
     }
@@ -234,6 +237,7 @@ impl Host {
             node: self.node,
             life: self.life,
             checks: Rc::clone(checks),
+            world: sim.shared_world(),
             probes: Rc::clone(&self.probes),
             sabotage: shape.sabotage,
             log: (shape.log_file_bytes, shape.append_entries),
@@ -250,7 +254,7 @@ impl Host {
             opening.cut_shards([shard]);
         }
         if shape.has_trash {
-            opening.use_trash(TrashRules::default());
+            opening.use_trash(self.trash.clone());
         }
         opening.cut_shards(self.sections.clone());
         opening.copies(self.copies);

@@ -48,6 +48,7 @@ mod object_reads;
 mod object_times;
 mod one_way;
 mod parted;
+mod past;
 mod paused_writes;
 mod placed;
 mod polled_events;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 
-use ringway::manifest::{Entry, UploadPath, is_hidden};
+use ringway::manifest::{Entry, UploadPath, VERSIONS_PREFIX, is_hidden};
 use ringway::shard::{HeldVersion, Shard};
 use ringway::status::GroupId;
 use ringway::uring::{Core, Dir, sleep};
@@ -102,7 +102,9 @@ impl Log {
         }
         let checks = checks.borrow();
         let new = checks.log.range((Excluded((group, self.to)), Included((group, index))));
-        let is_seen = |path: &str| !is_hidden(path) && UploadPath::parse(path).is_none();
+        let is_seen = |path: &str| {
+            !is_hidden(path) && UploadPath::parse(path).is_none() && !path.starts_with(VERSIONS_PREFIX)
+        };
         for fact in new.flat_map(|(_, facts)| facts).filter(|fact| is_seen(&fact.path)) {
             match fact.content {
                 Some((id, _, _)) => drop(self.paths.insert(fact.path.clone(), id)),

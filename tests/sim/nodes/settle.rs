@@ -303,6 +303,7 @@ impl Cluster {
             checks.hold("no_lost_commit", verdict);
             let life = u32::MAX; // this last check is separate from those of the processes
             observe(node, life, &shard, &mut checks);
+            checks.compare_past(node, id, &shard.group().machine().borrow());
             let heard = checks.followers.entry((node, id.group())).or_default().has_heard_all(&shard);
             checks.hold("event_line", heard);
             let parted = shard.health.parted();

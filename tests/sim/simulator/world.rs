@@ -98,12 +98,17 @@ impl World {
         Nanos(self.now.0 + self.nodes.get(&id).map_or(0, |node| node.clock))
     }
 
+    /// Returns the time of a clock that is right.
+    #[must_use]
+    pub fn true_time(&self) -> UnixNanos {
+        UnixNanos(WALL_START_SECONDS * 1_000_000_000 + self.now.0)
+    }
+
     /// Returns the time of a host's wall clock.
     #[must_use]
     pub fn wall(&self, id: NodeId) -> UnixNanos {
-        let start = WALL_START_SECONDS * 1_000_000_000 + self.now.0;
         let offset = self.nodes.get(&id).map_or(0, |node| node.wall);
-        UnixNanos(start.saturating_add_signed(offset))
+        UnixNanos(self.true_time().0.saturating_add_signed(offset))
     }
 
     pub(super) fn note(&mut self, node: NodeId, what: &str, numbers: &[u64]) {

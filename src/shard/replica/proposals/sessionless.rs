@@ -16,7 +16,7 @@ impl Proposals {
 
     /// Deletes those of these segments that lie below `PUTS_FOLDER`. Returns false if a condition fails. The command
     /// may be sent twice, so the cause can be its own deletion.
-    pub(crate) async fn discard(
+    pub async fn discard(
         &self,
         conditions: Vec<Condition>,
         ids: Vec<SegmentId>,
@@ -42,7 +42,7 @@ impl Proposals {
 
     /// Adds to the running time of the shard since the tick at `after`, and forgets versions. Returns the index of the
     /// entry. This call and the next three need a cluster with the new formats.
-    pub(crate) async fn tick(
+    pub async fn tick(
         &self,
         after: LogIndex,
         ran: Nanos,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringway::cluster::ReplicaState;
 use ringway::limits::INLINE_FILE_BYTES_MAX;
-use ringway::manifest::is_hidden;
+use ringway::manifest::{VERSIONS_PREFIX, is_hidden};
 use ringway::segment::{RelativePath, SegmentVersion, may_be_draft_for};
 use ringway::status::GroupId;
 use ringway::{Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
@@ -81,10 +81,20 @@ impl Copies {
         self.damaged.get(&node) >= Some(&time) || self.removed.contains(&(node, root))
     }
 
-    /// Returns the paths of the excused files.
+    /// Returns the paths of the excused files that are no versions of keys.
     pub fn excused_paths(&self, shard: ShardId) -> Vec<String> {
+        self.excused(shard, false).map(|(path, _)| path.clone()).collect()
+    }
+
+    pub fn excused_versions(&self, shard: ShardId) -> Vec<SegmentId> {
+        self.excused(shard, true).map(|(_, (id, ..))| *id).collect()
+    }
+
+    fn excused(&self, shard: ShardId, versions: bool) -> impl Iterator<Item = (&String, &Segment)> {
         let live = self.live.get(&shard).into_iter().flatten();
-        live.filter(|(_, (id, ..))| self.is_excused(shard, *id)).map(|(path, _)| path.clone()).collect()
+        live.filter(move |(path, (id, ..))| {
+            self.is_excused(shard, *id) && path.starts_with(VERSIONS_PREFIX) == versions
+        })
     }
 
     /// Returns the segments that have to keep a copy. No client was told of a hidden one.
@@ -163,7 +173,11 @@ impl Run {
                 earlier.push(*id);
                 named.push((shard, *id));
             }
-            let sealed = &self.cluster.ledger.sealed;
+            let sealed = &mut self.cluster.ledger.sealed;
+            // Faults damage only the files that this list has.
+            for (path, _) in new.iter().filter(|(path, _)| path.starts_with(VERSIONS_PREFIX)) {
+                sealed.entry((shard, path.clone())).or_default();
+            }
             new.retain(|(path, _)| {
                 let sealers = sealed.get(&(shard, path.clone()));
                 sealers.into_iter().flatten().any(|(node, _)| self.copies.damaged.contains_key(node))

@@ -50,7 +50,7 @@ impl Run {
                 .map(|task| format!("node {} has {:?}", task.node, task.wishes));
             let call = run.calls.first().map(|(item, _)| format!("{item:?} has no answer"));
             let waits = task.or(call).or_else(|| run.registers.pending()).or_else(|| run.depth());
-            let waits = waits.or_else(|| run.objects.pending());
+            let waits = waits.or_else(|| run.objects.pending()).or_else(|| run.pasts.pending());
             Ok(waits
                 .map(|what| found("answers", format!("{what}; refused: {:?}", run.cluster.ledger.refused))))
         })

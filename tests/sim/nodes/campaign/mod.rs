@@ -3,7 +3,7 @@
 //! - `plan` has the choices of a seed, and `run` drives the cluster and its engines in steps.
 //! - `files`, `queue`, `registers`, `objects` and `growing` are the engines, each with the checker of its answers.
 //!   The engine with markers is `nodes::markers`. `buckets` and `bucket_clients` do what the endpoint for S3 does.
-//! - `notes` checks the notes that the trashes have of those buckets.
+//! - `pasts` promises, erases and restores the past of those buckets. `notes` checks that of a cluster below level 20.
 //! - `events` orders what happens: `faults`, `losses`, `commands` and `recoveries`.
 //! - `copies` checks each deletion. `progress` checks the shards while some trouble stays, and `settle` after it.
 //! - `pairs` counts what has really overlapped. `verdict` has the tests, and reduces a seed that fails.
@@ -26,6 +26,7 @@ mod losses;
 mod notes;
 mod objects;
 mod pairs;
+mod pasts;
 mod plan;
 mod progress;
 mod queue;

@@ -1,4 +1,4 @@
-//! Checks what the trashes know of the past of the buckets, on which a restore by time relies.
+//! Checks what the trashes know of the past of the buckets, on which a restore to a time before level 20 relies.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ pub struct Removals(BTreeMap<(ShardId, u64, u64, SegmentId), Life>);
 impl Removals {
     /// Notes the changes of the entry that has led to a state.
     pub fn note(&mut self, shard: ShardId, changes: &[Change], state: &State) {
-        let Some(clock) = state.clock() else { return };
+        let Some(clock) = state.clock().filter(|_| state.switched().is_none()) else { return };
         let ended = Stamp { index: state.applied().0, time: clock.now };
         for change in changes {
             let (Change::Updated { previous: entry, .. } | Change::Deleted { entry, .. }) = change else {
@@ -67,6 +67,7 @@ impl Run {
         self.notes.steps += 1;
         if !self.plan.has(Item::Buckets)
             || !self.plan.has(Item::Trash)
+            || !self.plan.has(Item::Upgrade)
             || !self.notes.steps.is_multiple_of(STEPS)
         {
             return Ok(());

@@ -42,6 +42,7 @@ items! {
         /// The run ends with bit rot under a read, with full disks on all holders, and with a large deletion.
         Store,
         /// Nodes race to fix the shards for buckets. Clients make and delete buckets, and overwrite their keys.
+        /// Operators promise, erase and restore the past.
         Buckets,
         /// Clients of objects write their contents piece by piece. Some are slow, and some vanish.
         Streams,

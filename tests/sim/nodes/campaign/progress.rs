@@ -202,7 +202,12 @@ impl Run {
             let state = machine.borrow();
             let mut missing =
                 state.entries(None).filter(|entry| !shard.store().is_held(entry.id, entry.root));
-            let entry = missing.find(|entry| !is_named(entry.path().as_str()))?;
+            // A node reports the versions that it lacks together.
+            let tells_versions =
+                problems.iter().any(|(of, one)| *of == node && one.kind == ProblemKind::VersionMissing);
+            let entry = missing.find(|entry| {
+                if entry.kept().is_some() { !tells_versions } else { !is_named(entry.path().as_str()) }
+            })?;
             Some(found(
                 "problems",
                 format!("node {node} lacks {} of shard {id} in silence", entry.path().as_str()),

@@ -38,6 +38,7 @@ use super::objects::entries::{check_parts, check_times};
 use super::objects::restores::check_restored;
 use super::objects::writes::Objects;
 use super::pairs::Overlaps;
+use super::pasts::Pasts;
 use super::plan::{Item, Plan};
 use super::queue::{COMPACTED, Queued};
 use super::recoveries::Recovery;
@@ -77,6 +78,7 @@ pub struct Run {
     pub buckets: Buckets,
     pub keys: Rc<RefCell<KeyNotes>>,
     pub notes: Notes,
+    pub pasts: Pasts,
     pub queued: Queued,
     pub markers: Option<Markers>,
     /// Times until which engines of sealed files work, and work much.
@@ -171,6 +173,7 @@ impl Run {
             buckets: Buckets::default(),
             keys: Rc::default(),
             notes,
+            pasts: Pasts::default(),
             queued: Queued::default(),
             works_until: Nanos(0),
             hurries_until: Nanos(0),
@@ -248,6 +251,7 @@ impl Run {
             self.step_registers()?;
             self.step_objects()?;
             self.step_buckets();
+            self.step_pasts()?;
             self.check_notes()?;
             self.step_engines()?;
             self.step_readers()?;

@@ -66,6 +66,8 @@ impl Run {
         ));
         let sealers = self.sealers();
         self.cluster.shards().into_iter().try_for_each(|shard| self.delete_lost(shard))?;
+        self.cluster.shards().into_iter().try_for_each(|shard| self.discard_lost_versions(shard))?;
+        self.let_versions_age()?;
         self.soon(|run| Ok(run.cluster.shards().into_iter().find_map(|shard| run.missing_file(shard))))?;
         self.check_drafts()?;
         self.remove_unregistered();
@@ -73,6 +75,7 @@ impl Run {
         self.restore_rotten();
         self.cluster.mend()?;
         self.cluster.compare()?;
+        self.check_forgotten()?;
         self.read_objects()?;
         if self.markers.is_some() {
             finish(self)?;

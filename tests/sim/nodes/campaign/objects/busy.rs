@@ -65,7 +65,10 @@ impl Run {
             let bytes = content(number, [16_000, 16_000, 400_000][self.choose(3) as usize]);
             match self.commit_busy(&[], || Batch::new().put(&path, bytes.to_vec()))? {
                 Ok(()) => paths.push(path),
-                Err(ChangeError::DiskFull { .. }) if self.now().since(began) < secs(4) => break,
+                Err(ChangeError::DiskFull { .. }) if self.now().since(began) < secs(4) => {
+                    self.check_gave_way(SHARD)?;
+                    break;
+                }
                 Err(error) => return Err(found("full_disks", format!("{error}, since {began:?}"))),
             }
         }

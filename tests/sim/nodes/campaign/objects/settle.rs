@@ -1,7 +1,7 @@
 //! Checks that a shard takes objects after the last fault, that all holders read them, and that no put leaves anything.
 
 use ringway::limits::INLINE_FILE_BYTES_MAX;
-use ringway::manifest::{PUTS_FOLDER, is_below_puts};
+use ringway::manifest::{PUTS_FOLDER, VERSIONS_PREFIX, is_below_puts};
 use ringway::{Batch, NodeId, ShardId};
 
 use crate::nodes::campaign::plan::Item;
@@ -68,7 +68,8 @@ impl Run {
     }
 
     fn leftover(&self, shard: ShardId, folder: &str) -> Option<String> {
-        let entry = self.copies.paths(shard).find(|path| is_below_puts(path));
+        let entry =
+            self.copies.paths(shard).find(|path| is_below_puts(path) && !path.starts_with(VERSIONS_PREFIX));
         entry.map(|path| format!("shard {shard} keeps the entry {path}")).or_else(|| {
             let mut nodes =
                 self.cluster.nodes().into_iter().filter(|node| !self.keeps_own_files(*node, shard));
@@ -77,7 +78,9 @@ impl Run {
                 let names = [file(shard, PUTS_FOLDER), private]
                     .map(|at| self.cluster.sim.host(node).disk.paths(&at))
                     .concat();
-                Some(format!("node {node} keeps {}", names.iter().find(|name| !name.ends_with('/'))?))
+                let left =
+                    names.iter().find(|name| !name.ends_with('/') && !name.contains(VERSIONS_PREFIX))?;
+                Some(format!("node {node} keeps {left}"))
             })
         })
     }
