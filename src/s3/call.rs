@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
+use super::arrivals::Arrivals;
 use super::attempt::INVOCATION;
 use super::figures::Counters;
 use super::grant::Grant;
@@ -51,6 +52,7 @@ pub(super) struct Service {
     pub(super) counters: Counters,
     pub(super) in_progress: Requests,
     pub(super) bodies: Bodies,
+    pub(super) arrivals: Arrivals,
     pub(super) refusals: Novelties,
     ignored: Novelties,
     rules: RwLock<Arc<Rules>>,
@@ -92,6 +94,7 @@ impl Service {
             counters: Counters::new(),
             in_progress: Requests::default(),
             bodies: Bodies::default(),
+            arrivals: Arrivals::default(),
             refusals: Novelties::of("refusals"),
             ignored: Novelties::of("unknown headers and parameters"),
             rules: RwLock::new(Arc::new(rules)),

@@ -10,10 +10,11 @@
 //! 5. `attempt` and `sender` keep an attempt that its client has given up from undoing a later write.
 //! 6. `tls` and `places` belong to the port. `links` dials the ports of other nodes, and `probes` reports on them.
 //! 7. `precheck` and `long_answer` keep the connection of a long completion or copy alive.
-//! 8. `quota` refuses writes to a full bucket, and `lifecycle` stores the rules of expiry.
+//! 8. `quota` and `arrivals` refuse writes to a full bucket, and `lifecycle` stores the rules of expiry.
 //! 9. `upload_id`, `parts` and `upload_lists` serve the uploads in parts.
 
 mod answer;
+mod arrivals;
 mod attempt;
 mod buckets;
 mod call;

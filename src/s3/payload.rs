@@ -11,6 +11,7 @@ use md5::{Digest, Md5};
 use ring::digest::{Context, SHA256};
 
 use super::answer::Body;
+use super::arrivals::Arrival;
 use super::call::Call;
 use super::piece_size::PieceSize;
 use super::quota::Quota;
@@ -19,6 +20,7 @@ use super::wire::chunks::Chunks;
 use super::wire::error::{Code, Result};
 use super::wire::head::number;
 use super::wire::signature::UNSIGNED;
+use crate::base::limits::CHUNK_BYTES;
 use crate::handles::put_stream::PutStream;
 use crate::handles::shard::Shard;
 use crate::shard::types::content::Content;
@@ -184,18 +186,30 @@ impl Payload {
         quota: &Quota<'_>,
     ) -> Result<(Kept, Received)> {
         quota.check(self.given.bytes.unwrap_or_default()).await?;
-        let (kept, received) = self.keep_all(shard, &call.service.bodies.join()).await?;
+        let mut arrival = call.service.arrivals.join(&call.head.bucket, quota);
+        let (kept, received) = self.keep_all(shard, &call.service.bodies.join(), &mut arrival).await?;
         quota.check_again(received.bytes).await?;
         Ok((kept, received))
     }
 
-    async fn keep_all(mut self, shard: &Shard, size: &PieceSize<'_>) -> Result<(Kept, Received)> {
+    async fn keep_all(
+        mut self,
+        shard: &Shard,
+        size: &PieceSize<'_>,
+        arrival: &mut Arrival<'_>,
+    ) -> Result<(Kept, Received)> {
+        if let Some(bytes) = self.given.bytes.filter(|bytes| *bytes > CHUNK_BYTES as u64) {
+            // The holders judge the size before the client is asked for its body.
+            let stream = PutStream::begin(shard, Some(bytes)).await?;
+            let first = self.piece(|| size.at(0)).await?;
+            return self.stream_from(first, stream, size, arrival).await;
+        }
         let first = self.piece(|| size.at(0)).await?;
         if !self.has_more().await? {
             return Ok((Kept::InMemory(first), self.finish()?));
         }
         let stream = PutStream::begin(shard, self.given.bytes).await?;
-        self.stream_from(first, stream, size).await
+        self.stream_from(first, stream, size, arrival).await
     }
 
     /// Sends the content to the holders. They make it durable only at its commit, after the checks of `finish`.
@@ -204,9 +218,11 @@ impl Payload {
         mut piece: Vec<u8>,
         stream: PutStream,
         size: &PieceSize<'_>,
+        arrival: &mut Arrival<'_>,
     ) -> Result<(Kept, Received)> {
         while !piece.is_empty() {
             let offset = self.bytes;
+            arrival.note(offset, self.given.bytes.is_some()).await?;
             let writing = async { Ok(stream.write(vec![piece]).await?) };
             piece = try_join(writing, self.piece(|| size.at(offset))).await?.1;
         }

@@ -34,6 +34,11 @@ impl<'a> Quota<'a> {
         refusal(now, self.bucket, bytes).map_or(Ok(()), |(code, message)| code.unless(false, message))
     }
 
+    /// Returns the bytes by which a content of this size makes the bucket grow, if the bucket has a quota.
+    pub(super) fn added_by(&self, bytes: u64) -> Option<u64> {
+        self.known.quota.map(|_| bytes.saturating_sub(self.known.replaced))
+    }
+
     /// Checks that once more, with the writes that have committed while a content arrived.
     pub(super) async fn check_again(&self, bytes: u64) -> Result<()> {
         if self.known.quota.is_none() {

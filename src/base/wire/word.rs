@@ -153,6 +153,8 @@ words! {
         Confirm = 5, "confirm";
         /// Tells that all entries of the stream are decided.
         Release = 6, "release";
+        /// Asks whether the holder could store so many bytes. It exists from level 20 on.
+        Ask = 7, "ask";
     }
 }
 
@@ -171,6 +173,8 @@ words! {
         Failed = 5, "failed";
         /// The holder has a backlog.
         Behind = 6, "behind";
+        /// The holder could store the bytes for which it was asked.
+        Fits = 7, "fits";
     }
 }
 

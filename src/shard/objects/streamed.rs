@@ -65,6 +65,9 @@ impl Objects {
         self.replica.pass_gate(Core::current().now().plus(timeout)).await?;
         let mut streams = BatchStreams::default();
         let shared = self.open_shared(batch, uploaded, timeout).await.map(Rc::new);
+        if let Some(feed) = &shared {
+            Box::pin(self.ask_for_room(feed, batch, uploaded)).await?;
+        }
         let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));
         for ((step, content), uploaded) in puts.zip(&mut batch.contents).zip(uploaded) {
             if uploaded.is_some() {
@@ -90,6 +93,32 @@ impl Objects {
             }
         }
         Ok(streams)
+    }
+
+    /// Asks the holders for the room of the contents that share a stream.
+    async fn ask_for_room(
+        &self,
+        feed: &Feed,
+        batch: &Batch,
+        uploaded: &[Option<Uploaded>],
+    ) -> Result<(), ChangeError> {
+        let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));
+        let large = puts.zip(&batch.contents).zip(uploaded).filter(|(_, small)| small.is_none());
+        let mut first = None;
+        let mut in_memory = 0;
+        let mut in_files = 0;
+        for ((step, content), _) in large {
+            match content {
+                PutContent::Bytes(bytes) => in_memory += bytes.len() as u64,
+                PutContent::File(file) => {
+                    in_files += self.replica.store.private_files.private_bytes(&file.name).await;
+                }
+                PutContent::Streamed(_) => continue,
+            }
+            first.get_or_insert(step.path());
+        }
+        let asked = feed.ask_for_room(&self.streams, in_memory + in_files, in_files).await;
+        asked.map_err(|error| with_path(error, first.unwrap_or_default()))
     }
 
     /// Returns a stream, unless another shard or node has opened it, or this shard was closed since.

@@ -8,10 +8,15 @@ use super::outflow::Outflow;
 use super::remote::Remote;
 use super::script::Digested;
 use super::state::Streams;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::CHUNK_BYTES;
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::content::{PrivateFile, StreamWrite};
 use crate::uring::{MailReceiver, MailSender, Priority, mailbox};
+
+/// Size up to which a stream begins without a question for room, which takes a round trip.
+const UNASKED_BYTES_MAX: u64 = CHUNK_BYTES as u64;
 
 /// Stream of one or more contents to all holders. Dropping the value ends the stream.
 pub(crate) struct Feed {
@@ -44,8 +49,25 @@ impl Feed {
         timeout: Nanos,
     ) -> Result<(Self, Option<MailSender<StreamWrite>>), ChangeError> {
         let (feed, writes) = Self::open_anywhere(streams, expected_bytes.unwrap_or(u64::MAX), timeout).await;
+        feed.ask_for_room(streams, expected_bytes.unwrap_or(0), 0).await?;
         feed.call(move |outflow| outflow.begin(expected_bytes)).await?;
         Ok((feed, writes))
+    }
+
+    /// Refuses a stream for which no majority has room, before any holder gives data up for it. This node has
+    /// `stored_bytes` of the stream in its files already.
+    pub(crate) async fn ask_for_room(
+        &self,
+        streams: &Streams,
+        bytes: u64,
+        stored_bytes: u64,
+    ) -> Result<(), ChangeError> {
+        // A peer of the last release does not know the question. Each other holder still judges for itself.
+        let may_ask = streams.replica.has_new_formats() && !broken::is(Broken::RoomUnasked);
+        if bytes <= UNASKED_BYTES_MAX || !may_ask {
+            return Ok(());
+        }
+        Box::pin(self.ask(async move |outflow| outflow.ask_for_room(bytes, stored_bytes).await)).await
     }
 
     /// Appends the writes of a mailbox to the content, until its last sender is dropped. A stream on another core has a

@@ -47,6 +47,8 @@ pub(super) struct Own {
     pub(super) sink: Sink,
     /// Drafts that have their bytes already, by the positions of their contents.
     pub(super) adopted: RefCell<BTreeMap<usize, Rc<StreamDraft>>>,
+    /// Bytes of the stream that are in files of this node already.
+    pub(super) stored_bytes: Cell<u64>,
     /// Chunk lists of the contents that have ended, and are yet to be flushed.
     pub(super) chunks: RefCell<VecDeque<VerifiedChunks>>,
     pub(super) error: RefCell<Option<ChangeError>>,
@@ -102,8 +104,9 @@ impl Flow {
         let mut tally = self.tally.borrow_mut();
         let lane = tally.lane_mut(node);
         // A backlog is no failure of the holder, which the put may still need.
-        lane.has_answered |= *answer != Answer::Behind;
+        lane.has_answered |= !matches!(answer, Answer::Behind | Answer::Fits);
         match answer {
+            Answer::Fits => lane.fits = true,
             Answer::Written(position) => lane.written = lane.taken.min(*position),
             Answer::Confirmed(since) => {
                 lane.written = lane.taken;

@@ -8,7 +8,7 @@ use super::site::{Site, Terms};
 use super::state::Streams;
 use super::stream_draft::StreamDraft;
 use crate::net::transport::{Class, DialError, Peer, Purpose, Stream};
-use crate::shard::replica::disk_failure;
+use crate::shard::replica::{FullDisks, disk_failure};
 use crate::shard::types::change::ChangeError;
 use crate::uring::Priority;
 
@@ -88,6 +88,16 @@ impl Home {
             Self::Here(_) => transport.open_stream(peer, group, Class::Bulk, Purpose::Put).await,
             Self::There(..) => Box::pin(transport.open_put_beside(peer, group)).await,
         }
+    }
+
+    /// Checks that this node could store so many bytes, after all that gives way to them. Nothing gives way yet.
+    pub(super) async fn check_room(&self, bytes: u64) -> Result<(), ChangeError> {
+        let ask = async move |streams: &Streams| streams.replica.store.drafts.could_hold(bytes).await;
+        let fits = match self {
+            Self::Here(streams) => Box::pin(ask(streams)).await,
+            Self::There(_, shard) => Box::pin(shard.ask(ask)).await?,
+        };
+        if fits { Ok(()) } else { Err(FullDisks::Own.into()) }
     }
 
     pub(super) async fn create_draft(&self, expected_bytes: Option<u64>) -> Result<StreamDraft, ChangeError> {

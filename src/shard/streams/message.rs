@@ -12,6 +12,8 @@ const ID_BYTES: usize = 12;
 /// Step that the proposer asks of a holder. A stream has one or more contents, then its confirmations and its release.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Step {
+    /// Asks whether the holder could store so many bytes. Only the first step may do so.
+    Ask(u64),
     /// Begins a content whose bytes follow.
     Begin { expected_bytes: Option<u64> },
     /// Begins a content that consists of these segments.
@@ -29,6 +31,8 @@ pub(super) enum Step {
 /// Answer of a holder.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
+    /// The holder could store the bytes for which it was asked.
+    Fits,
     /// The holder has written so many bytes of the stream. A join repeats the number as a sign of progress.
     Written(u64),
     /// The holder has joined the parts, with this result.
@@ -47,6 +51,7 @@ impl Step {
     /// Returns the body of the step's frame. `scratch` is empty, and takes the part of variable length.
     pub(super) fn encode<'a>(&self, scratch: &'a mut Vec<u8>) -> Put<'a> {
         let (step, number) = match self {
+            Self::Ask(bytes) => (PutStep::Ask, *bytes),
             Self::Begin { expected_bytes } => (PutStep::Begin, expected_bytes.unwrap_or(0)),
             Self::Join(parts) => {
                 for id in parts.iter() {
@@ -70,6 +75,7 @@ impl Step {
         let &Body::Put(Put { step, number, bytes }) = body else { return None };
         let plain = |step| bytes.is_empty().then_some(step);
         match step {
+            PutStep::Ask => plain(Self::Ask(number)),
             PutStep::Begin => plain(Self::Begin { expected_bytes: (number > 0).then_some(number) }),
             PutStep::Join => {
                 let (ids, rest) = bytes.as_chunks::<ID_BYTES>();
@@ -91,6 +97,7 @@ impl Answer {
             Self::Written(bytes) => reply(PutAnswer::Written, *bytes, &[]),
             Self::Joined(content) => reply(PutAnswer::Joined, content.bytes, &content.root.0),
             Self::Confirmed(since) => reply(PutAnswer::Confirmed, since.0, &[]),
+            Self::Fits => reply(PutAnswer::Fits, 0, &[]),
             Self::Behind => reply(PutAnswer::Behind, 0, &[]),
             Self::Full => reply(PutAnswer::Full, 0, &[]),
             Self::Failed(why) => reply(PutAnswer::Failed, 0, Text::clip(why).get().as_bytes()),
@@ -103,6 +110,7 @@ impl Answer {
             PutAnswer::Written => Self::Written(number),
             PutAnswer::Joined => Self::Joined(digested(number, bytes)?),
             PutAnswer::Confirmed => Self::Confirmed(LogIndex(number)),
+            PutAnswer::Fits => Self::Fits,
             PutAnswer::Behind => Self::Behind,
             PutAnswer::Full => Self::Full,
             PutAnswer::Failed => Self::Failed(Text::clip(str::from_utf8(bytes).ok()?).get().to_owned()),

@@ -65,6 +65,20 @@ impl Outflow {
         }
     }
 
+    /// Waits until a majority could store all contents of the stream, before the first one begins. This node has
+    /// `stored_bytes` of them already.
+    pub(super) async fn ask_for_room(&self, bytes: u64, stored_bytes: u64) -> Result<(), ChangeError> {
+        debug_assert_eq!(self.contents.get(), 0, "the question is the first step");
+        self.flow.own.stored_bytes.set(stored_bytes);
+        self.flow.feed(|script| script.room = Some(bytes));
+        let waited = wait_for(&self.flow, self.timeout, || self.flow.tally.borrow().fits_majority()).await;
+        if matches!(waited, Err(ChangeError::DiskFull { .. })) {
+            let why = format!("no majority of the shard's nodes has room for {bytes} bytes");
+            return Err(ChangeError::DiskFull { why });
+        }
+        waited
+    }
+
     /// Begins a content, whose bytes come by `write`.
     pub(super) fn begin(&self, expected_bytes: Option<u64>) {
         let hasher = self.begin_content(expected_bytes);

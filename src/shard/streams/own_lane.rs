@@ -87,6 +87,10 @@ async fn job_of(flow: &Flow, step: Step, cursor: &mut Cursor) -> Result<Job, Cha
     let sink = &flow.own.sink;
     let adopted = flow.own.adopted.borrow().get(&cursor.content).cloned();
     Ok(match step {
+        Step::Ask(bytes) => {
+            flow.home.check_room(bytes.saturating_sub(flow.own.stored_bytes.get())).await?;
+            Job::Ready(Done::Fits)
+        }
         Step::Begin { expected_bytes } => sink.begin(match adopted {
             Some(draft) => draft,
             None => Rc::new(flow.home.create_draft(expected_bytes).await?),

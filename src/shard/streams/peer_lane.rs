@@ -151,7 +151,11 @@ impl PeerLane {
                 }
                 // A peer that confirms before the put has ended is among the fastest.
                 Answer::Confirmed(_) if self.flow.script.borrow().ending.is_none() => self.link.end_rest(),
-                Answer::Confirmed(_) | Answer::Written(_) | Answer::Joined(_) | Answer::Behind => {}
+                Answer::Fits
+                | Answer::Confirmed(_)
+                | Answer::Written(_)
+                | Answer::Joined(_)
+                | Answer::Behind => {}
             }
             let written = self.flow.tally.borrow().lane(self.node).written;
             self.unwritten.borrow_mut().retain(|(end, _)| *end > written);

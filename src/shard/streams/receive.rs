@@ -90,6 +90,9 @@ impl Inflow {
         let step = message.decode().ok().as_ref().and_then(Step::decode).ok_or_else(out_of_order)?;
         let may_begin = !self.is_asked.get() && self.sink.count() < BATCH_OPERATIONS_MAX;
         match (step, replace(content, Content::Ended), message.payload) {
+            (Step::Ask(bytes), Content::Ended, None) if self.sink.count() == 0 => {
+                self.home.check_room(bytes).await.map(|()| Job::Ready(Done::Fits))
+            }
             (Step::Begin { expected_bytes }, Content::Ended, None) if may_begin => {
                 let draft = self.home.create_draft(expected_bytes).await?;
                 *content = Content::Arriving(Box::new(TreeHasher::keeping_leaves(self.home.terms().kernel)));

@@ -19,6 +19,8 @@ pub(crate) struct Digested {
 /// Everything that the proposer has fed into a stream so far.
 #[derive(Default)]
 pub(super) struct Script {
+    /// Bytes for which each holder is asked before the first content.
+    pub(super) room: Option<u64>,
     contents: Vec<Content>,
     /// The latest pieces, without a gap, each with its position.
     pieces: VecDeque<(u64, Buffer)>,
@@ -52,6 +54,7 @@ pub(super) struct Cursor {
     pub(super) content: usize,
     /// Position of the next piece. The lane advances it.
     pub(super) position: u64,
+    has_asked_for_room: bool,
     is_begun: bool,
     asked: Option<LogIndex>,
     is_released: bool,
@@ -100,6 +103,10 @@ impl Script {
         let is_unused = self.ending == Some(Ending::Unused);
         if cursor.is_released || (is_unused && cursor.asked.is_none()) {
             return Some(None);
+        }
+        if let Some(bytes) = self.room.filter(|_| !cursor.has_asked_for_room) {
+            cursor.has_asked_for_room = true;
+            return Some(Some(Step::Ask(bytes)));
         }
         if let Some(content) = self.contents.get(cursor.content) {
             if !cursor.is_begun {

@@ -44,6 +44,7 @@ pub(super) enum Job {
 /// Effect of a job, once all earlier ones have had theirs.
 pub(super) enum Done {
     Nothing,
+    Fits,
     Written(usize),
     Confirm(LogIndex),
     Release(LogIndex),
@@ -82,6 +83,7 @@ impl Sink {
         while let Some(done) = results.try_next().await? {
             match done {
                 Done::Nothing => {}
+                Done::Fits => answer(Answer::Fits).await,
                 Done::Written(bytes) => {
                     written += bytes as u64;
                     answer(Answer::Written(written)).await;

@@ -25,6 +25,8 @@ pub(super) struct Lane {
     /// Position up to which the holder has written them.
     pub(super) written: u64,
     pub(super) confirmed: Option<LogIndex>,
+    /// Whether the holder has told that the stream fits.
+    pub(super) fits: bool,
     pub(super) has_answered: bool,
     failures: u32,
 }
@@ -76,6 +78,10 @@ impl Tally {
             return self.lanes.values().any(has_confirmed);
         }
         self.is_majority(has_confirmed)
+    }
+
+    pub(super) fn fits_majority(&self) -> bool {
+        self.is_majority(|lane| lane.fits)
     }
 
     pub(super) fn is_majority_running(&self) -> bool {

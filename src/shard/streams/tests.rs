@@ -19,6 +19,7 @@ fn steps_and_answers_return_from_their_frames_and_no_other_frame_is_a_step() {
         let content = Digested { bytes: number, root: Digest([chance.below(256) as u8; 32]) };
         let parts = (0..chance.below(4) as u32).map(|ordinal| SegmentId { index, ordinal });
         for step in [
+            Step::Ask(number),
             Step::Begin { expected_bytes: (seed % 2 == 0).then_some(number) },
             Step::Join(parts.collect()),
             Step::Data { offset: number },
@@ -30,6 +31,7 @@ fn steps_and_answers_return_from_their_frames_and_no_other_frame_is_a_step() {
         }
         let failed = Answer::Failed("é".repeat(chance.below(9) as usize));
         for answer in [
+            Answer::Fits,
             Answer::Written(number),
             Answer::Joined(content),
             Answer::Confirmed(index),

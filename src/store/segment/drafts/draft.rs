@@ -76,9 +76,16 @@ impl Drafts {
     /// Creates an empty draft, and begins to flush its name.
     ///
     /// # Errors
-    /// The disk is full, or a disk operation fails.
+    /// The disk is full or could not hold the expected bytes, or a disk operation fails.
     pub async fn create_draft(self: &Rc<Self>, expected_bytes: Option<u64>) -> Result<Draft, DiskError> {
         self.begin_draft(expected_bytes, Origin::Stream).await
+    }
+
+    /// Returns whether a stream of so many bytes would fit, after all that gives way to it.
+    pub(crate) async fn could_hold(&self, bytes: u64) -> bool {
+        self.space.could_hold(bytes, Reach::BeforeReserve).await
+            || (!self.may_be_part(Core::current().now()).await
+                && self.space.could_hold(bytes, Reach::ToReserve).await)
     }
 
     /// Creates a draft that this node fills from its own files. That may go on long after the object's commit.
@@ -94,6 +101,15 @@ impl Drafts {
         let draft = self.begin_draft(None, Origin::Private(private_name.to_owned())).await?;
         let bytes = draft.adopted.map_or(0, |identity| identity.bytes);
         Ok((draft, bytes))
+    }
+
+    /// A stream does not tell whether it brings a part, so it counts as one while uploads are in use.
+    async fn may_be_part(&self, began: Nanos) -> bool {
+        let asking = self.has_uploads.borrow().as_ref().map(|has_uploads| has_uploads(began));
+        match asking {
+            Some(asking) => asking.await,
+            None => false,
+        }
     }
 
     async fn begin_draft(
@@ -280,24 +296,36 @@ impl Draft {
         }
     }
 
-    /// Grants room. A stream does not tell whether it brings a part, so it counts as one while uploads are in use.
+    /// Grants room. Nothing gives way to a piece if the rest of the content cannot fit any more.
     async fn grant(&self, need: Room) -> Result<Option<Grant<'_>>, Errno> {
         let Some(reserve) = self.drafts.space.reserve() else { return Ok(None) };
         if self.reach.get().is_none() {
             if let Some(granted) = reserve.grant(need, Reach::BeforeReserve).await {
                 return Ok(Some(granted));
             }
-            let asking = self.drafts.has_uploads.borrow().as_ref().map(|has_uploads| has_uploads(self.began));
-            let may_be_part = match asking {
-                Some(asking) => asking.await,
-                None => false,
-            };
+            let may_be_part = self.drafts.may_be_part(self.began).await;
             self.reach.set(Some(if may_be_part { Reach::BeforeReserve } else { Reach::ToReserve }));
         }
-        self.drafts.space.grant(need, self.reach.get().unwrap_or(Reach::BeforeReserve)).await
+        let reach = self.reach.get().unwrap_or(Reach::BeforeReserve);
+        if let Some(granted) = reserve.grant(need, reach).await {
+            return Ok(Some(granted));
+        }
+        let told = self.expected_bytes.filter(|_| !self.has_holes.get()).unwrap_or(0);
+        let rest = told.saturating_sub(self.end.get().max(self.allocated.get()));
+        if !Box::pin(self.drafts.space.could_hold(rest, reach)).await {
+            return Err(Errno::NO_SPACE);
+        }
+        self.drafts.space.grant(need, reach).await
     }
 
     async fn open(mut self, origin: Origin) -> Result<Self, Errno> {
+        // A join may share the blocks of its parts, and a small content asks for all of its room at once.
+        if let (Origin::Stream, Some(bytes)) = (&origin, self.expected_bytes)
+            && bytes > CHUNK_BYTES as u64
+            && !Box::pin(self.drafts.could_hold(bytes)).await
+        {
+            return Err(Errno::NO_SPACE);
+        }
         let (dir, sync) = self.drafts.make_drafts_folder().await?;
         let opened = match &origin {
             Origin::Private(private) => self.link(&dir, private).await,

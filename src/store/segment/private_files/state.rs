@@ -170,6 +170,11 @@ impl PrivateFiles {
         }
     }
 
+    /// Returns the length of a private file, or 0 if that is not known.
+    pub(crate) async fn private_bytes(&self, name: &str) -> u64 {
+        self.folder.stat_name(name).await.map_or(0, |stat| stat.bytes)
+    }
+
     async fn create_named(&self, name: &str, content: &[u8]) -> Result<File, DiskError> {
         let created = self.folder.create(name, false, content.len() as u64).await;
         let file = created.map_err(self.failed_private(Doing::Create, name))?;

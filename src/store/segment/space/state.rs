@@ -47,7 +47,7 @@ impl Space {
         Rc::clone(self.reserve.get_or_init(|| Rc::new(Reserve::on(self.folder.clone()))))
     }
 
-    /// Grants room for a write. The trash gives way to it. For a part, the versions of protected buckets stay.
+    /// Grants room for a write. The trash gives way to it, if that is enough. For a part, protected versions stay.
     ///
     /// # Errors
     /// `NO_SPACE`.
@@ -90,6 +90,9 @@ impl Space {
         need: Room,
         reach: Reach,
     ) -> Result<Grant<'a>, Errno> {
+        if !self.could_hold(need.bytes, reach).await {
+            return Err(Errno::NO_SPACE);
+        }
         for look in 0..PAST_LOOKS {
             let pasts = self.past_seat.get().filter(|seat| seat.gives_way());
             pasts.into_iter().for_each(|seat| seat.want(need));
