@@ -2,6 +2,7 @@
 //!
 //! - `scrub` reads the segments again, those in `requests` first, and `look` checks the metadata of their files.
 //! - `repair` has the damaged ones fetched, and `missing_files` brings back those that somebody has removed.
+//! - `shared_files` repairs a file once for all objects that share it.
 //! - `compare` compares this node's manifest with those of the others.
 
 mod compare;
@@ -10,6 +11,7 @@ mod missing_files;
 mod repair;
 mod requests;
 mod scrub;
+mod shared_files;
 mod state;
 
 pub(crate) use scrub::load_times;

@@ -42,6 +42,7 @@ impl Health {
         self.replica.store.files.has_found_damage()
             || !self.replication.checking().is_empty()
             || self.beginning.get() > 0
+            || self.replication.mending.borrow().has_due()
     }
 
     /// Gives a file of this node's engine its registered content again. Returns whether it had another one.
@@ -75,19 +76,28 @@ impl Health {
         if !self.replication.begin_repair(&entry) {
             return;
         }
-        self.beginning.set(self.beginning.get() + 1);
         let path = entry.path().as_str();
         tracing::warn!(shard = %self.replica.id, segment = %id, path, chunks, "a segment is damaged; it is repaired");
         self.found(id, path, chunks);
         self.replica.changed.notify();
+        if !self.mend_by_root(&entry) {
+            self.fetch_damaged(&entry).await;
+        }
+    }
+
+    /// Stages the sound chunks of a damaged segment, and plans the fetch of the others.
+    pub(super) async fn fetch_damaged(&self, entry: &Entry) {
+        let id = entry.id;
+        self.beginning.set(self.beginning.get() + 1);
         if let Err(error) = healing::stage_damaged(&self.replica.store, id).await {
             tracing::debug!(%error, segment = %id, "the sound chunks could not be staged; all are fetched");
         }
         let is_listed = self.replica.manifest().entry(&id).is_some();
         if is_listed {
-            self.replication.fetch(&entry, Work::Scrub);
+            self.replication.fetch(entry, Work::Scrub);
         }
         self.beginning.set(self.beginning.get() - 1);
+        self.replica.changed.notify();
     }
 
     /// Repairs the segments that other parts of the node have found gone or changed.

@@ -248,6 +248,7 @@ impl Health {
         self.replica.spawn(Priority::Bulk, Rc::clone(self).scrub_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).write_times_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).heal_found());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).mend_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).look_forever());
     }
 

@@ -1,10 +1,11 @@
 //! Segments that have landed, and are suspected or known to be damaged now. `health` finds them.
 
 use std::cell::Ref;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::{Replication, ReplicationEvent};
 use crate::base::ids::SegmentId;
+use crate::shard::types::absence::Absence;
 use crate::state::manifest::Entry;
 
 impl Replication {
@@ -36,7 +37,31 @@ impl Replication {
 
     /// Returns whether the segment had a repair.
     pub(crate) fn end_repair(&self, id: SegmentId) -> bool {
+        self.mending.borrow_mut().remove(id);
         self.repairing.borrow_mut().remove(&id)
+    }
+
+    /// Reports a damaged segment that has become a further name of a sound file.
+    pub(crate) fn relinked(&self, id: SegmentId, bytes: u64) {
+        self.count_linked(bytes);
+        self.landed_or_removed(id);
+    }
+
+    /// Gives the objects that wait for a pilot its reason. A pilot that cannot land holds no other object up.
+    pub(super) fn judge_mending(&self, reasons: &mut BTreeMap<SegmentId, Absence>) {
+        let mut mending = self.mending.borrow_mut();
+        let mut blocked = Vec::new();
+        for (pilot, waiting) in mending.pilots() {
+            match reasons.get(&pilot) {
+                Some(Absence::Blocked) => blocked.push(pilot),
+                Some(_) => reasons.extend(waiting.iter().map(|id| (*id, Absence::Damaged))),
+                None => waiting.iter().for_each(|id| _ = reasons.remove(id)),
+            }
+        }
+        for pilot in blocked {
+            mending.remove(pilot);
+            self.replica.changed.notify();
+        }
     }
 
     /// Borrows the segments whose files are yet to be hashed.
@@ -66,7 +91,7 @@ impl Replication {
             self.end_gathering(id.index);
         }
         if let Some(driver) = self.driver() {
-            driver.hurry_one(id);
+            driver.hurry_one(self.mending.borrow().fetched_for(id));
         }
     }
 
@@ -74,6 +99,7 @@ impl Replication {
     #[must_use]
     pub fn is_beyond_repair(&self, id: SegmentId) -> bool {
         let driver = self.driver().filter(|_| self.is_repairing(id));
-        driver.is_some_and(|driver| driver.with_plan(|plan| plan.is_unavailable(id)))
+        let fetched = self.mending.borrow().fetched_for(id);
+        driver.is_some_and(|driver| driver.with_plan(|plan| plan.is_unavailable(fetched)))
     }
 }

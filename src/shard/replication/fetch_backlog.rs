@@ -39,6 +39,7 @@ impl Replication {
             self.replica.store.lander.expect_engine_file(entry.id);
         }
         self.pinning.borrow().contains(&entry.id)
+            || self.mending.borrow().is_waiting(entry.id)
             || driver.want(Want {
                 id: entry.id,
                 path: entry.path().as_str().into(),

@@ -11,7 +11,7 @@
 //! | `await_streams`, `gather` | delay the fetch of an object for its stream, and its landing for other landings |
 //! | `sweep_drafts`, `rescue` | remove drafts; keep the versions that are removed before they land |
 //! | `delete_files`, `removals`, `trash_notes` | decide which files may go, and remove them |
-//! | `stuck`, `damage` | segments that do not come, and those that are damaged |
+//! | `stuck`, `damage`, `mending` | segments that do not come, and those that are damaged |
 //! | `watermark`, `readiness`, `sync`, `status` | how far this node is |
 //! | `durability`, `space` | which nodes have a segment, and which take new ones |
 
@@ -31,6 +31,7 @@ mod inline;
 mod inline_memory;
 mod inline_queue;
 mod links;
+mod mending;
 mod objects;
 mod owner;
 mod past;

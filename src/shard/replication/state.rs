@@ -10,6 +10,7 @@ use super::gather::Gathering;
 use super::inline_memory::InlineMemory;
 use super::inline_queue::InlineQueue;
 use super::links::Linking;
+use super::mending::Mending;
 use super::past::PastFetches;
 use super::rescue::Rescue;
 use super::watermark::Installed;
@@ -35,6 +36,8 @@ pub struct Replication {
     pub(super) checking: RefCell<BTreeSet<SegmentId>>,
     /// Damaged segments that are not repaired yet.
     pub(super) repairing: RefCell<BTreeSet<SegmentId>>,
+    /// The objects among them, by their content.
+    pub(crate) mending: RefCell<Mending>,
     /// Size at which the table of readers' pins is cleared of the released ones.
     pub(super) pins_cleared_at: Cell<usize>,
     pub(super) driver: OnceCell<Rc<Driver>>,
@@ -190,6 +193,7 @@ impl Replication {
             on_event,
             checking: RefCell::default(),
             repairing: RefCell::default(),
+            mending: RefCell::default(),
             pins_cleared_at: Cell::default(),
             driver: OnceCell::new(),
             stats: Rc::default(),

@@ -108,6 +108,7 @@ impl Replication {
         for id in self.inline.borrow().refused() {
             stuck.reasons.insert(id, Absence::Blocked);
         }
+        self.judge_mending(&mut stuck.reasons);
     }
 
     /// Returns why a planned segment does not come. `before` is the result of the last look.

@@ -61,6 +61,7 @@ pub struct Spare {
 }
 
 /// Open file whose content is shared.
+#[derive(Clone)]
 pub(super) struct Source {
     pub(super) root: Dir,
     pub(super) path: RelativePath,
