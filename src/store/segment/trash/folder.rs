@@ -15,6 +15,7 @@ use super::frames::Stored;
 use super::history::Noted;
 use super::index::{Bin, Loss, Table, TrashIndex, TrashState};
 use super::note::{TrashCause, TrashNote};
+use super::shared::shared_in;
 use crate::store::segment::disk::bytes::{create_anew, read_into, write_all};
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::locks::Locks;
@@ -223,7 +224,10 @@ impl Trash {
                 bin.unsure_since = Some(Core::current().wall());
             }
         });
-        kept?.into_iter().for_each(|note| self.index().lock().put(shard, note, TrashState::Kept));
+        let kept = kept?;
+        let shared = shared_in(&folder, &kept).await;
+        kept.into_iter().for_each(|note| self.index().lock().put(shard, note, TrashState::Kept));
+        shared.into_iter().for_each(|version| self.index().lock().set_shared(shard, version, true));
         // The store may still have some of these files.
         notes.into_values().for_each(|note| self.index().lock().put(shard, note, TrashState::Dropped));
         read

@@ -63,6 +63,8 @@ pub(super) struct Bin {
     pub(super) beside: String,
     pub(super) device: u64,
     pub(super) items: BTreeMap<SegmentVersion, (TrashNote, TrashState)>,
+    /// Roots and ids of the files that are further names of held ones.
+    pub(super) shared: BTreeSet<(Digest, SegmentId)>,
     /// Versions whose notes are not durable yet.
     pub(super) unwritten: BTreeSet<SegmentVersion>,
     /// Number of frames in the file.
@@ -338,6 +340,9 @@ impl Table {
 
     /// Sets a note and the state of its file.
     pub(super) fn put(&mut self, shard: ShardId, note: TrashNote, state: TrashState) {
+        let key_of_shared = (note.version.root, note.version.id);
+        let is_shared = self.bins.get(&shard).is_some_and(|bin| bin.shared.contains(&key_of_shared));
+        let bytes = self.charge_of(shard, &note);
         self.take(shard, note.version);
         let Some(bin) = self.bins.get_mut(&shard) else { return };
         let device = self.devices.get_mut(&bin.device).expect("a bin's device is known");
@@ -346,7 +351,8 @@ impl Table {
         group.lost.extend(lost_key(&note, state));
         group.dropped += usize::from(state == TrashState::Dropped);
         if state == TrashState::Kept {
-            let room = Room { bytes: charge(note.bytes), inodes: 1 };
+            bin.shared.extend(is_shared.then_some(key_of_shared));
+            let room = Room { bytes, inodes: 1 };
             group.room = group.room.plus(room);
             device.room = device.room.plus(room);
         }
@@ -424,7 +430,7 @@ impl Table {
         })
     }
 
-    fn take(&mut self, shard: ShardId, version: SegmentVersion) -> Option<TrashNote> {
+    pub(super) fn take(&mut self, shard: ShardId, version: SegmentVersion) -> Option<TrashNote> {
         let bin = self.bins.get_mut(&shard)?;
         let (note, state) = bin.items.remove(&version)?;
         let device = self.devices.get_mut(&bin.device).expect("a bin's device is known");
@@ -434,7 +440,8 @@ impl Table {
         lost_key(&note, state).inspect(|lost| _ = group.lost.remove(lost));
         group.dropped -= usize::from(state == TrashState::Dropped);
         if state == TrashState::Kept {
-            let room = Room { bytes: charge(note.bytes), inodes: 1 };
+            let is_shared = bin.shared.remove(&(version.root, version.id));
+            let room = Room { bytes: charge(if is_shared { 0 } else { note.bytes }), inodes: 1 };
             group.room = group.room.less(room);
             device.room = device.room.less(room);
         }

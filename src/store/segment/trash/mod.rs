@@ -29,6 +29,7 @@ mod index_tests;
 mod note;
 mod removal;
 mod rules;
+mod shared;
 mod shrink;
 mod surplus;
 

@@ -227,13 +227,12 @@ impl ShardTrash {
         from: &Dir,
         name: &str,
     ) -> Result<(), DiskError> {
-        let is_noted = |trash: &Trash, shard| trash.index().lock().item(shard, version).is_some();
-        if let Some((trash, shard)) = &self.trash
-            && !self.skips_trash(version.id)
-            && (is_noted(trash, *shard) || !self.is_of_bucket(None))
-        {
+        let Some((trash, shard)) = &self.trash else { return Ok(()) };
+        trash.index().lock().note_leaving(*shard, &self.inventory, version);
+        let is_noted = || trash.index().lock().item(*shard, version).is_some();
+        if !self.skips_trash(version.id) && (is_noted() || !self.is_of_bucket(None)) {
             // Boxed, to keep the futures of all callers small.
-            Box::pin(keep(trash, *shard, version, from, name)).await?;
+            Box::pin(keep(trash, *shard, &self.inventory, version, from, name)).await?;
         }
         Ok(())
     }
@@ -325,6 +324,7 @@ async fn after_shortage<T>(step: impl AsyncFn() -> Result<T, DiskError>) -> Resu
 async fn keep(
     trash: &Trash,
     shard: ShardId,
+    held: &Inventory,
     version: SegmentVersion,
     from: &Dir,
     name: &str,
@@ -359,7 +359,13 @@ async fn keep(
     let (mut table, now) = trash.index().lock_now();
     let now_known = table.item(shard, version).cloned();
     match (moved, now_known) {
-        (Ok(()), Some((note, _))) => table.put(shard, note, TrashState::Kept),
+        (Ok(()), Some((note, _))) => {
+            let is_shared = found.is_ok_and(|stat| table.is_held_too(shard, held, &note, stat.inode));
+            table.put(shard, note, TrashState::Kept);
+            if is_shared {
+                table.set_shared(shard, version, true);
+            }
+        }
         // The trash was emptied meanwhile.
         (Ok(()), None) => {
             table.put(shard, note.clone(), TrashState::Kept);

@@ -6,7 +6,7 @@
 
 use std::collections::BinaryHeap;
 
-use super::index::{Class, Group, Loss, Owner, TAKEN_MAX, Table, charge};
+use super::index::{Class, Group, Loss, Owner, TAKEN_MAX, Table};
 use crate::base::ids::{Nanos, ShardId, UnixNanos};
 use crate::store::segment::private_names::SegmentVersion;
 use crate::uring::Room;
@@ -143,8 +143,9 @@ impl Table {
         });
         let old = Vec::from_iter(old.flatten().take(TAKEN_MAX));
         for (class, _, shard, version) in &old {
-            if let Some(note) = self.forget(*shard, *version).filter(|_| matches!(class, Class::Kept(_))) {
-                lack.count(note.bytes);
+            let bytes = self.item(*shard, *version).map_or(0, |(note, _)| self.charge_of(*shard, note));
+            if self.forget(*shard, *version).is_some() && matches!(class, Class::Kept(_)) {
+                lack.count(bytes);
                 taken.push((*shard, *version));
             }
         }
@@ -214,8 +215,8 @@ impl Table {
             let Some((.., shard, version)) = self.devices[&number].groups[&owner].first_kept() else {
                 continue;
             };
-            let bytes = self.item(shard, version).map_or(0, |(note, _)| note.bytes);
-            let freed = if counts_files { 1 } else { charge(bytes) };
+            let bytes = self.item(shard, version).map_or(0, |(note, _)| self.charge_of(shard, note));
+            let freed = if counts_files { 1 } else { bytes };
             self.lose(shard, version, if is_limit { Loss::Limit } else { Loss::Space }, now);
             taken.push((shard, version));
             lack.count(bytes);
@@ -246,9 +247,9 @@ impl Lack {
         self != Self::default()
     }
 
-    /// Counts a file of this size that goes.
+    /// Counts a file that goes, and frees so many bytes.
     fn count(&mut self, bytes: u64) {
-        let freed = Room { bytes: charge(bytes), inodes: 1 };
+        let freed = Room { bytes, inodes: 1 };
         self.for_share = self.for_share.less(freed);
         self.for_writes = self.for_writes.less(freed);
     }
