@@ -49,18 +49,31 @@ impl Disk {
 
     /// Mounts an empty XFS, whose folders can have projects, at `at`. Returns `None` as `mount` does.
     pub fn with_projects(at: &Path) -> Option<Self> {
-        Self::made_by("mkfs.xfs", at, "mkfs.xfs and mount -o loop, for a disk with projects")
+        Self::made_by("mkfs.xfs", at, 300, "mkfs.xfs and mount -o loop, for a disk with projects")
     }
 
     /// Mounts an empty btrfs at `at`. Returns `None` as `mount` does.
     pub fn copying_on_write(at: &Path) -> Option<Self> {
-        Self::made_by("mkfs.btrfs", at, "mkfs.btrfs and mount -o loop, for a disk that copies on write")
+        Self::made_by("mkfs.btrfs", at, 300, "mkfs.btrfs and mount -o loop, for a disk that copies on write")
     }
 
-    fn made_by(mkfs: &str, at: &Path, lacks: &str) -> Option<Self> {
+    /// Mounts an empty `ext4`, `xfs` or `btrfs` of `mib` MiB at `at`. Returns `None` as `mount` does.
+    pub fn of_kind(kind: &str, at: &Path, mib: u64) -> Option<Self> {
+        if kind == "ext4" {
+            return Self::ext4(&std::env::temp_dir(), at, mib, "has_journal", "loop");
+        }
+        Self::made_by(
+            &format!("mkfs.{kind}"),
+            at,
+            mib,
+            &format!("mkfs.{kind} and mount -o loop, for a small disk"),
+        )
+    }
+
+    fn made_by(mkfs: &str, at: &Path, mib: u64, lacks: &str) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
         let image = tempfile::NamedTempFile::new().expect("made");
-        image.as_file().set_len(300 << 20).expect("sparse");
+        image.as_file().set_len(mib << 20).expect("sparse");
         let image = image.into_temp_path();
         let made = succeeds(Command::new(mkfs).args(["-q", "-f"]).arg(&image));
         let is_mounted = made && succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at));

@@ -9,6 +9,8 @@ mod certificates;
 mod completions;
 mod elsewhere;
 #[cfg(feature = "all-tests")]
+mod file_systems;
+#[cfg(feature = "all-tests")]
 mod full_disks;
 mod habits;
 mod key_files;

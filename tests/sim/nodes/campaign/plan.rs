@@ -6,7 +6,7 @@ use std::fmt;
 use ringway::admin::config::{RaftConfig, Rates, WorkShares};
 
 use crate::nodes::host::{Shape, three};
-use crate::simulator::Rng;
+use crate::simulator::{Rng, SimOptions};
 
 /// Declares the items in lists.
 macro_rules! items {
@@ -159,8 +159,17 @@ pub struct Event {
     pub seed: u64,
 }
 
+/// File system whose habits the disks of a seed have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FileSystem {
+    Ext4,
+    Xfs,
+    Btrfs,
+}
+
 #[derive(Clone, Debug)]
 pub struct Plan {
+    pub file_system: FileSystem,
     pub items: BTreeSet<Item>,
     pub events: Vec<Event>,
     shape: Shape,
@@ -220,6 +229,8 @@ impl Plan {
         let allows_few_copies =
             !is_weakened && (!items.contains(&Item::Growing) || files.iter().all(Option::is_none));
         Self {
+            file_system: [FileSystem::Ext4, FileSystem::Xfs, FileSystem::Btrfs]
+                [Rng::new(seed ^ 0xf5f5).index(3)],
             shape: shape(&mut rng, &items),
             moves: [1, 1, 4][rng.index(3)],
             items,
@@ -238,6 +249,13 @@ impl Plan {
 
     pub fn has(&self, item: Item) -> bool {
         self.items.contains(&item)
+    }
+
+    pub fn options(&self) -> SimOptions {
+        let mut options = SimOptions::default();
+        options.disk.reserves_whole_ranges = self.file_system == FileSystem::Xfs;
+        options.disk.shows_space_late = self.file_system == FileSystem::Btrfs;
+        options
     }
 
     pub fn shape(&self) -> Shape {

@@ -19,7 +19,7 @@ use crate::nodes::cluster::{Cluster, poll_call};
 use crate::nodes::markers::{Driver, Markers, confirm};
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
-use crate::simulator::{Rng, SimOptions};
+use crate::simulator::Rng;
 
 use super::bucket_clients::check_keys;
 use super::buckets::Buckets;
@@ -120,7 +120,7 @@ fn check_writer(shard: ShardId, changes: &[Change], state: &State) -> Result<(),
 
 impl Run {
     pub fn new(seed: u64, plan: Plan) -> Self {
-        let mut cluster = Cluster::new(seed, SimOptions::default(), plan.shape());
+        let mut cluster = Cluster::new(seed, plan.options(), plan.shape());
         cluster.working = false;
         cluster.ledger.has_bursts = plan.has(Item::SmallFiles);
         cluster.ledger.bytes_min =

@@ -1,12 +1,14 @@
-//! Drafts that take most of the free space.
+//! Puts that take most of the free space, on disks with the habits of XFS and btrfs.
 
-use ringway::Batch;
+use ringway::broken::Broken;
 use ringway::uring::Errno;
+use ringway::{Batch, ChangeError};
 
-use super::scene::{SHARD, Scene};
-use crate::nodes::host::ROOT;
+use super::scene::{SHARD, Scene, check};
 use crate::nodes::ledger::file;
-use crate::nodes::millis;
+use crate::nodes::object_reads::handle;
+use crate::nodes::workload::content;
+use crate::nodes::{millis, secs};
 use crate::simulator::{Fault, OpKind, Rule};
 
 const MIB: u64 = 1 << 20;
@@ -28,12 +30,8 @@ fn slow_a_put_that_fits_drops_nothing_from_the_trash_whatever_its_allocations_me
     assert!(scene.until(30, |scene| kept(scene) == [true; 3]).expect("the cluster is sound"));
     let nodes = scene.cluster.nodes();
     for node in &nodes {
-        {
-            let disk = &mut scene.cluster.sim.host(*node).disk;
-            disk.options().reserves_whole_ranges = true;
-            let space = disk.space(disk.absolute(ROOT.as_bytes()).expect("it exists"));
-            disk.set_capacity(ROOT, space.total - space.available + 24 * MIB);
-        }
+        scene.cluster.sim.host(*node).disk.options().reserves_whole_ranges = true;
+        scene.leave_free(*node, 24 * MIB);
         let slow = Rule::new(Fault::Slow(millis(100))).on(OpKind::Write).path("/drafts/");
         scene.cluster.sim.fault(*node, slow.times(u64::MAX));
     }
@@ -49,4 +47,54 @@ fn slow_a_put_that_fits_drops_nothing_from_the_trash_whatever_its_allocations_me
     assert!(scene.until(30, has_landed).expect("the cluster is sound"));
     assert!(scene.cluster.sim.hits(scene.third, refusal) > 2);
     assert_eq!(kept(&scene), [true; 3]);
+}
+
+/// Regression test: each look at a btrfs forgot the room that was granted before it, and did not see those bytes yet.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_puts_stop_at_the_reserve_of_a_disk_that_shows_them_late() {
+    check(&[Broken::LateSpaceTrusted], |scene| {
+        let nodes = scene.cluster.nodes();
+        for node in &nodes {
+            scene.cluster.sim.host(*node).disk.options().shows_space_late = true;
+            scene.leave_free(*node, 10 * MIB);
+        }
+        scene.cluster.go_on(secs(2))?;
+        for number in 0.. {
+            let put = handle(&scene.cluster, scene.writer)
+                .put(format!("{number}"), content(number, 500_000).to_vec());
+            if let Err(error) = scene.cluster.answer_of(put)? {
+                assert!(matches!(error, ChangeError::DiskFull { .. }) && number >= 8, "{number}: {error}");
+                break;
+            }
+            scene.cluster.go_on(millis(300))?;
+        }
+        Ok(nodes.iter().all(|node| scene.space(*node).available >= 3 * MIB))
+    });
+}
+
+/// Regression test: btrfs did not show what the trash had freed, so each look dropped the same amount again.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_small_lack_on_a_disk_that_shows_removals_late_costs_little_of_the_trash() {
+    const FILES: u64 = 12;
+    check(&[Broken::LateSpaceTrusted], |scene| {
+        let node = scene.third;
+        let put = |all: Batch, number| all.put(format!("{number}"), content(number, 50_000).to_vec());
+        scene.commit((0..FILES).fold(Batch::new(), put))?;
+        scene.cluster.go_on(secs(3))?;
+        scene.commit((0..FILES).fold(Batch::new(), |all, number| all.delete(format!("{number}"))))?;
+        let kept = |scene: &Scene| {
+            scene.private(node, "trash").iter().filter(|path| !path.ends_with("notes")).count() as u64
+        };
+        assert!(scene.until(30, |scene| kept(scene) == FILES)?);
+        scene.cluster.sim.host(node).disk.options().shows_space_late = true;
+        // The trash keeps the reserve free, and 2 MiB beyond it.
+        scene.leave_free(node, 6 * MIB - 80_000);
+        scene.cluster.go_on(secs(10))?;
+        assert!(kept(scene) < FILES);
+        Ok(kept(scene) >= FILES - 3)
+    });
 }

@@ -1,7 +1,7 @@
 //! Three nodes with a trash, of which a follower puts.
 
 use ringway::broken::Broken;
-use ringway::uring::Errno;
+use ringway::uring::{Errno, Space};
 use ringway::{Batch, ChangeError, Committed, LogIndex, Nanos, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
@@ -79,6 +79,31 @@ impl Scene {
         self.cluster.go_on(millis(100))?;
         assert!(self.cluster.sim.hits(self.writer, slow) == 1 && self.has_draft(self.third));
         Ok(put)
+    }
+
+    /// Puts and deletes `put`, and waits until each trash has it.
+    pub fn put_into_trash(&mut self) -> Result<(), Found> {
+        self.put()?;
+        assert!(self.lands_on(&self.cluster.nodes())?);
+        self.commit(Batch::new().delete("put"))?;
+        assert!(self.until(30, Self::is_in_every_trash)?);
+        Ok(())
+    }
+
+    pub fn is_in_every_trash(&self) -> bool {
+        self.cluster.nodes().into_iter().all(|node| self.has_private(node, "trash", &self.bytes))
+    }
+
+    /// Shrinks the disk of a node, so that it has so many free bytes.
+    pub fn leave_free(&mut self, node: NodeId, bytes: u64) {
+        let space = self.space(node);
+        self.cluster.sim.host(node).disk.set_capacity(ROOT, space.total - space.available + bytes);
+    }
+
+    /// Returns the true space of a node's disk.
+    pub fn space(&self, node: NodeId) -> Space {
+        let disk = &self.cluster.sim.host(node).disk;
+        disk.space(disk.absolute(ROOT.as_bytes()).expect("it exists"))
     }
 
     /// Fails all changes to these paths of a node.

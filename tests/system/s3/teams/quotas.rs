@@ -137,3 +137,41 @@ fn a_put_is_refused_if_others_take_its_room_while_it_arrives() {
     slow.write_all(&body).expect("sent");
     assert!(std::io::read_to_string(slow).expect("an answer").contains("QuotaExceeded"));
 }
+
+/// Such a body met the quota only at its end, and could fill the disks before.
+#[test]
+fn bodies_without_a_size_meet_the_quota_together_while_they_arrive() {
+    const MIB: usize = 1 << 20;
+    let store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    store.told(1, "bucket set data --quota 3MiB");
+    let begin = |line: &str, bytes: usize| {
+        let body = content(1, bytes);
+        let length = format!("content-length: {bytes}");
+        let head = store.request(1, line).head(&body).replace(&length, "transfer-encoding: chunked");
+        let mut stream = TcpStream::connect(store.addresses[0]).expect("it listens");
+        let unended = [head.as_bytes(), format!("{bytes:x}\r\n").as_bytes(), &body].concat();
+        stream.write_all(&unended).expect("it is read");
+        stream
+    };
+    let status = |mut stream: TcpStream| {
+        let mut line = [0; 12];
+        stream.read_exact(&mut line).expect("it answers");
+        String::from_utf8_lossy(&line[9..]).into_owned()
+    };
+    let mut first = begin("PUT /data/a", 2 * MIB);
+    let drafts = store.fleet.segments(1).with_file_name(".ringway/drafts");
+    store.fleet.wait("the first body has arrived", |_| {
+        let mut files = std::fs::read_dir(&drafts).into_iter().flatten().flatten();
+        files
+            .any(|file| std::fs::read(file.path()).is_ok_and(|bytes| bytes.starts_with(&content(1, 2 * MIB))))
+    });
+    assert_eq!(status(begin("PUT /data/b", 2 * MIB)), "403");
+    first.write_all(b"\r\n0\r\n\r\n").expect("it is read");
+    assert_eq!(status(first), "200");
+    // Neither body counts any more.
+    store.done(1, "DELETE /data/a", b"");
+    let mut third = begin("PUT /data/c", 2 * MIB);
+    third.write_all(b"\r\n0\r\n\r\n").expect("it is read");
+    assert_eq!(status(third), "200");
+}
