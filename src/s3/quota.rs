@@ -25,6 +25,11 @@ impl<'a> Quota<'a> {
         Ok(Self { shard, bucket, path, known })
     }
 
+    /// Returns the bytes by which a content of this size makes the bucket grow, if the bucket has a quota.
+    pub(super) fn added_by(&self, bytes: u64) -> Option<u64> {
+        self.known.quota.map(|_| bytes.saturating_sub(self.known.replaced))
+    }
+
     /// Checks that the path may get so many bytes.
     pub(super) async fn check(&self, bytes: u64) -> Result<()> {
         if refusal(self.known, self.bucket, bytes).is_none() {
@@ -32,11 +37,6 @@ impl<'a> Quota<'a> {
         }
         let now = Box::pin(current(self.shard, self.bucket, self.path)).await?;
         refusal(now, self.bucket, bytes).map_or(Ok(()), |(code, message)| code.unless(false, message))
-    }
-
-    /// Returns the bytes by which a content of this size makes the bucket grow, if the bucket has a quota.
-    pub(super) fn added_by(&self, bytes: u64) -> Option<u64> {
-        self.known.quota.map(|_| bytes.saturating_sub(self.known.replaced))
     }
 
     /// Checks that once more, with the writes that have committed while a content arrived.

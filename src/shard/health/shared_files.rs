@@ -39,7 +39,7 @@ impl Health {
 
     /// Takes one step for the objects of a content: it finds further damaged names, links some, or has one fetched.
     async fn mend(&self, waiting: &[SegmentId]) {
-        let first = waiting[0];
+        let first = waiting.iter().copied().find(|id| !id.is_kept()).unwrap_or(waiting[0]);
         let Some((entry, want)) = self.listed(first) else {
             return self.replication.mending.borrow_mut().remove(first);
         };

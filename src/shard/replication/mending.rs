@@ -23,8 +23,12 @@ struct Group {
 }
 
 impl Mending {
-    /// Lets an object wait for a sound file.
+    /// Lets an object wait for a sound file. A key never waits for a kept version, which is fetched after all keys.
     pub(crate) fn add(&mut self, id: SegmentId, root: Digest) {
+        let pilot = self.groups.get(&root).and_then(|group| group.pilot);
+        if let Some(pilot) = pilot.filter(|pilot| pilot.is_kept() && !id.is_kept()) {
+            self.remove(pilot);
+        }
         self.roots.insert(id, root);
         self.change(root, |group| _ = group.waiting.insert(id));
     }

@@ -1,9 +1,8 @@
 //! Tests that space is counted truly on ext4, XFS and btrfs. btrfs shows writes and removals only after a commit.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
@@ -131,17 +130,17 @@ fn slow_a_put_that_cannot_fit_is_refused_without_its_body_and_costs_the_trash_no
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_rotten_file_that_many_keys_share_is_mended_once() {
+fn slow_a_rotten_file_that_many_keys_and_versions_share_is_mended_once() {
     const BYTES: usize = 3 << 20;
     let place = Place::new();
     let Some(_disk) = Disk::of_kind("ext4", &place.root.join("node-2"), 100) else { return };
     let mut store = Store::prepare(Fleet::new(&place.root, &loopback(2)), "1");
+    store.fleet.numbers().for_each(|node| store.fleet.use_default_trash(node));
     store.fleet.found();
     store.insist(1, "PUT /data", &[], b"").succeeded();
     store.put(1, "data/0", 1, BYTES);
-    let files: Vec<PathBuf> =
-        (0..40).map(|key| store.fleet.segments(2).join(format!("data/{key}"))).collect();
-    store.fleet.wait("node 2 has the file", |_| files[0].exists());
+    let directory = store.fleet.segments(2);
+    store.fleet.wait("node 2 has the file", |_| directory.join("data/0").exists());
     for key in 1..40 {
         store
             .request(1, &format!("PUT /data/{key}"))
@@ -149,13 +148,22 @@ fn slow_a_rotten_file_that_many_keys_share_is_mended_once() {
             .send(b"")
             .succeeded();
     }
-    let inodes = || BTreeSet::from_iter(files.iter().map(|file| Some(file.metadata().ok()?.ino())));
-    store.fleet.wait("all keys share the file", |_| inodes().len() == 1);
-    flip_bit(&files[0], 2 * MIB);
+    (30..40).for_each(|key| drop(store.done(1, &format!("DELETE /data/{key}"), b"")));
+    let inodes = |folder: &str| {
+        let files = fs::read_dir(directory.join(folder)).into_iter().flatten().flatten();
+        Vec::from_iter(files.filter_map(|file| Some(file.metadata().ok()?.ino())))
+    };
+    let is_one_file = || {
+        let keys = inodes("data");
+        let versions = inodes(".ringway-puts/versions");
+        (keys.len(), versions.len()) == (30, 10) && keys.iter().chain(&versions).all(|one| *one == keys[0])
+    };
+    store.fleet.wait("all keys and versions share the file", |_| is_one_file());
+    flip_bit(&directory.join("data/0"), 2 * MIB);
     let body = content(1, BYTES);
     assert!(store.insist(2, "GET /data/7", &[], b"").body == body);
-    store.fleet.wait("all keys share a sound file", |_| {
-        inodes().len() == 1 && fs::read(&files[39]).is_ok_and(|found| found == body)
+    store.fleet.wait("they all share a sound file", |_| {
+        is_one_file() && fs::read(directory.join("data/29")).is_ok_and(|found| found == body)
     });
     store.fleet.kill(2);
 }
