@@ -7,9 +7,10 @@ use super::uploads::look;
 use crate::base::buckets::{BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_SETTINGS, QUOTA_LABEL};
 use crate::base::ids::{SegmentId, UnixNanos};
 use crate::node::calls::read::Scope;
-use crate::shard::buckets::{FirmUse, VERSION_BYTES};
+use crate::shard::buckets::FirmUse;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::upload_record::UploadRecord;
+use crate::state::manifest::is_below_puts;
 
 /// Entries that one page looks at. The shard's core does nothing else meanwhile.
 const LOOKS_MAX: usize = 4096;
@@ -74,14 +75,15 @@ pub async fn bucket_use(shard: &Shard, bucket: &str, path: &str) -> Result<Optio
             return None;
         }
         let used = shard.buckets.bytes_of(&bucket) + shard.uploads.bytes_of(record.id);
-        let replaced = state.by_path(&path).map(|entry| entry.bytes);
+        let replaced = state.by_path(&path).map_or(0, |entry| entry.bytes);
         let past = shard.buckets.firm_use(&state, &bucket);
         Some(match past.filter(|past| past.is_promised) {
-            Some(FirmUse { bytes, .. }) => {
-                let used = used + bytes + replaced.map_or(0, |_| VERSION_BYTES);
-                BucketUse { quota, used, replaced: 0, past }
+            // A replaced part leaves no version.
+            Some(FirmUse { bytes, .. }) if is_below_puts(&path) => {
+                BucketUse { quota, used: used + bytes, replaced, past }
             }
-            None => BucketUse { quota, used, replaced: replaced.unwrap_or(0), past },
+            Some(FirmUse { bytes, .. }) => BucketUse { quota, used: used + bytes, replaced: 0, past },
+            None => BucketUse { quota, used, replaced, past },
         })
     });
     found.await

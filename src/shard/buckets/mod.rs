@@ -20,4 +20,3 @@ mod ticks;
 mod voices;
 
 pub use state::{Buckets, FirmUse};
-pub(crate) use table::VERSION_BYTES;

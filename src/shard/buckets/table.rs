@@ -13,7 +13,7 @@ use crate::state::manifest::{Changes, Entry, State};
 use crate::uring::Room;
 
 /// Charge of a version beside its content: its name, its records and its share of a snapshot.
-pub(crate) const VERSION_BYTES: u64 = 4096;
+pub(super) const VERSION_BYTES: u64 = 4096;
 
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct Table {
@@ -66,7 +66,7 @@ impl Table {
     /// Notes the changes that have led to this state. With `is_counted`, the table was made from that state.
     pub(super) fn apply(&mut self, changes: &Changes, state: &State, is_counted: bool) {
         self.deleted.clear();
-        if !is_counted && (!self.sizes.is_empty() || !self.pasts.is_empty()) {
+        if !is_counted && (!self.sizes.is_empty() || !self.pasts.is_empty() || !changes.kept.is_empty()) {
             changes.came().for_each(|entry| self.add(entry));
             changes.went().for_each(|entry| self.remove(entry));
         }

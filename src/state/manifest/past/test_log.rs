@@ -26,7 +26,8 @@ impl TestLog {
     /// Returns the put of a content, whose size is its number in KiB.
     pub(crate) fn put(path: &str, content: u8) -> Operation {
         let labels = vec![label("type", &(content % 3).to_string()), label("s3.etag", &content.to_string())];
-        let (root, bytes) = (Digest([content; 32]), u64::from(content) << 10);
+        let root = Digest([content; 32]);
+        let bytes = u64::from(content) << 10;
         Operation::Update(Registration {
             origin: NO_ORIGIN,
             root,

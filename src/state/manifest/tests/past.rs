@@ -88,7 +88,8 @@ fn every_state_from_the_horizon_on_is_exact_also_through_snapshots_that_are_writ
             };
             advance(&mut log);
             if round % 30 == 29 {
-                let (mark, past) = (log.state.mark(), format!("{:?}", log.state.past.freeze()));
+                let mark = log.state.mark();
+                let past = format!("{:?}", log.state.past.freeze());
                 let mut writer = log.state.freeze().with_slices(600);
                 let mut parts = Vec::new();
                 while let Some(part) = writer.next_part(&log.state).unwrap() {
