@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::command::{ArchivedRegistration, Tier};
+use super::kept::Kept;
 use super::labels::LabelRef;
 use super::own_labels::{OWN_PREFIX, OwnLabels};
-use super::past::Kept;
 use super::path::{SafePath, is_hidden};
 use super::upload_path::UploadPath;
 use super::validate::sorted;

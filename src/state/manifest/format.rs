@@ -18,7 +18,7 @@ use super::entry::Entry;
 use super::fence::FenceRecord;
 use super::growing::GrowingRecord;
 use super::outcome::Outcome;
-use super::past::{KeptRecord, PastRecord};
+use super::past_record::{KeptRecord, PastRecord};
 use super::receipt::Receipt;
 use super::session::Session;
 use crate::base::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};

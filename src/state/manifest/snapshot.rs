@@ -31,7 +31,7 @@ use super::format::{
 };
 use super::growing::GrowingRecord;
 use super::keys::ByPath;
-use super::past::{FrozenPast, KeptRecord, PastPart};
+use super::past_record::{FrozenPast, KeptRecord, PastPart};
 use super::receipt::Receipt;
 use super::session::Sessions;
 use super::state::State;

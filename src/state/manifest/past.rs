@@ -1,4 +1,10 @@
-//! Versions, horizons and holds of a manifest, and the time for which its shard has run.
+//! Past of the buckets, which a manifest keeps from level 20 of the cluster on (decision D46).
+//!
+//! A batch that removes a key or the record of a bucket leaves a *version*: an object with the same content under a
+//! path of its own. So the past is fetched, moved, scrubbed and recovered as all objects are. Only an entry forgets it.
+//!
+//! The *horizon* of a bucket is the entry from which on no version is missing. The state after a later entry `I` has
+//! the live keys with ids up to `I`, and the versions that were born up to `I` and removed after it.
 //!
 //! A wall clock can jump. So a version ages by the *running time* too, which only the leaders' monotonic clocks feed.
 
@@ -6,25 +12,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::Rc;
 
-use super::version::{end_of, path_of};
+use super::entry::Entry;
+use super::kept::{end_of, path_of};
+use super::keys::ByPath;
+use super::state::State;
 use crate::base::broken::{self, Broken};
 use crate::base::buckets::{BUCKET_SETTINGS, KEEP_LABEL, Stamp};
 use crate::base::ids::{LogIndex, Nanos, SegmentId, UnixNanos};
-use crate::state::manifest::entry::Entry;
-use crate::state::manifest::keys::ByPath;
-use crate::state::manifest::state::State;
 
 /// Most running time that one tick adds. The leader of a shard with buckets ticks more often.
 pub const TICK_GAP_MAX: Nanos = Nanos::from_secs(3900);
 
 /// Past of all buckets of a shard.
 #[derive(Debug, Default)]
-pub(in crate::state::manifest) struct Past {
+pub(super) struct Past {
     /// First entry under the rules of level 20.
     pub(super) switched: Option<Stamp>,
     /// Versions, apart from the other paths so that no list walks them.
-    pub(in crate::state::manifest) versions: BTreeSet<ByPath>,
-    pub(in crate::state::manifest) version_bytes: u64,
+    pub(super) versions: BTreeSet<ByPath>,
+    pub(super) version_bytes: u64,
     /// Horizons after the switch. One ends with the last version of a deleted bucket.
     pub(super) horizons: BTreeMap<Box<str>, Stamp>,
     /// Holds by their buckets and their names.
@@ -66,7 +72,7 @@ impl Ages {
 
 impl State {
     /// Lets the rules of level 20 hold from the entry at this index on. The log must have that entry's time.
-    pub(in crate::state::manifest) fn switch(&mut self, index: LogIndex) {
+    pub(super) fn switch(&mut self, index: LogIndex) {
         if self.past.switched.is_none() {
             self.past.ticked = self.stamp(index);
             self.past.switched = Some(self.past.ticked);

@@ -3,19 +3,19 @@
 
 use std::rc::Rc;
 
-use super::command::{ArchivedCommandV20, ArchivedForget};
-use super::state::{Ages, Hold, TICK_GAP_MAX};
-use super::version::can_have_past;
+use super::changes::{Change, Changes, Effect};
+use super::command;
+use super::entry::Entry;
+use super::kept::can_have_past;
+use super::outcome::{Outcome, Refusal};
+use super::past::{Ages, Hold, TICK_GAP_MAX};
+use super::past_command::{ArchivedCommandV20, ArchivedForget};
+use super::state::State;
 use crate::base::broken::{self, Broken};
 use crate::base::buckets::Stamp;
 use crate::base::ids::{LogIndex, Nanos, UnixNanos};
 use crate::base::limits::{HOLDS_MAX, LABEL_BYTES_MAX};
 use crate::base::wire::{ValueBytes, access_value};
-use crate::state::manifest::changes::{Change, Changes, Effect};
-use crate::state::manifest::command;
-use crate::state::manifest::entry::Entry;
-use crate::state::manifest::outcome::{Outcome, Refusal};
-use crate::state::manifest::state::State;
 
 /// Most versions that one entry forgets.
 pub const FORGOTTEN_MAX: usize = 10_000;
@@ -55,7 +55,7 @@ impl State {
     }
 
     /// Notes that `Discard` has removed a segment.
-    pub(in crate::state::manifest) fn note_discarded(&mut self, entry: &Entry) {
+    pub(super) fn note_discarded(&mut self, entry: &Entry) {
         if let Some(kept) = entry.kept() {
             self.past.erased_at = self.applied;
             self.drop_unused_horizon(kept.bucket());

@@ -1,12 +1,10 @@
 //! Log of a shard with buckets, for the tests of the past.
 
-use super::command::{CommandV20, Forget};
+use super::model::{label, registration, session};
+use super::past_command::{CommandV20, Forget};
+use super::{Batch, Command, CommandV7, CommandV13, Effect, NO_ORIGIN, Operation, Registration, State};
 use crate::base::buckets::{BUCKET_RECORDS, BUCKET_SETTINGS, KEEP_LABEL};
 use crate::base::ids::{Digest, LogIndex, Nanos, UnixNanos};
-use crate::state::manifest::model::{label, registration, session};
-use crate::state::manifest::{
-    Batch, Command, CommandV7, CommandV13, Effect, NO_ORIGIN, Operation, Registration, State,
-};
 
 /// State, and the leader that dates its entries.
 pub(crate) struct TestLog {

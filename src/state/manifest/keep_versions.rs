@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::version::{Kept, VERSIONS_PREFIX, can_have_past, path_of};
+use super::changes::{Change, Changes};
+use super::entry::{Entry, Extras, NO_ORIGIN};
+use super::kept::{Kept, VERSIONS_PREFIX, can_have_past, path_of};
+use super::outcome::{Reason, Refusal};
+use super::state::State;
 use crate::base::broken::{self, Broken};
 use crate::base::buckets::{BUCKET_RECORDS, bucket_of};
 use crate::base::ids::{LogIndex, Nanos, SegmentId, UnixNanos};
 use crate::base::limits::{BATCH_OPERATIONS_MAX, ENTRIES_MAX};
-use crate::state::manifest::changes::{Change, Changes};
-use crate::state::manifest::entry::{Entry, Extras, NO_ORIGIN};
-use crate::state::manifest::outcome::{Reason, Refusal};
-use crate::state::manifest::state::State;
 
 /// Distance of a version's ordinal from that of its operation. No operation has such an ordinal.
 const ORDINALS_FROM: u32 = BATCH_OPERATIONS_MAX as u32;
@@ -27,7 +27,7 @@ enum Keeping {
 impl State {
     /// Keeps what the operations of a batch have removed, and returns the versions. After an error, nothing is kept.
     /// `live_before` is the number of live entries before the batch.
-    pub(in crate::state::manifest) fn keep_removed(
+    pub(super) fn keep_removed(
         &mut self,
         index: LogIndex,
         changes: &Changes,
@@ -72,7 +72,7 @@ impl State {
     }
 
     /// Returns whether only the rules of the past may change a path.
-    pub(in crate::state::manifest) fn is_path_of_past(&self, path: &str) -> bool {
+    pub(super) fn is_path_of_past(&self, path: &str) -> bool {
         self.past.switched.is_some() && path.starts_with(VERSIONS_PREFIX)
     }
 

@@ -36,7 +36,7 @@ impl Kept {
     }
 
     /// Returns whether a version with this id may have this path.
-    pub(in crate::state::manifest) fn fits(&self, id: SegmentId, path: &str) -> bool {
+    pub(super) fn fits(&self, id: SegmentId, path: &str) -> bool {
         let is_its_path = |bucket| can_have_past(bucket) && path_of(bucket, id) == path;
         self.born.index < id.index && bucket_of(&self.key).is_some_and(is_its_path)
     }

@@ -7,19 +7,19 @@ use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::state::{Hold, Past};
-use super::version::{Kept, can_have_past};
+use super::format::{AsText, DatedEntries};
+use super::kept::{Kept, can_have_past};
+use super::past::{Hold, Past};
 use crate::base::buckets::Stamp;
 use crate::base::ids::{LogIndex, Nanos, SegmentId, UnixNanos};
 use crate::base::limits::{HOLDS_MAX, LABEL_BYTES_MAX};
-use crate::state::manifest::format::{AsText, DatedEntries};
 
 /// Horizons in one part.
 const HORIZONS_MAX: usize = 1024;
 
 /// Past in the head of a snapshot. An entry is its index and its time.
 #[derive(Debug, Archive, Serialize, Deserialize)]
-pub(in crate::state::manifest) struct PastRecord {
+pub(super) struct PastRecord {
     switched: [u64; 2],
     ticked: [u64; 2],
     ran: u64,
@@ -38,7 +38,7 @@ struct HoldRecord {
 
 /// Payload of a part of version `PAST_VERSION`.
 #[derive(Debug, Archive, Serialize, Deserialize)]
-pub(in crate::state::manifest) enum PastPart {
+pub(super) enum PastPart {
     /// Horizons in the order of their buckets.
     Horizons(Vec<(String, [u64; 2])>),
     /// Versions in the order of their paths, and what each keeps.
@@ -46,7 +46,7 @@ pub(in crate::state::manifest) enum PastPart {
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]
-pub(in crate::state::manifest) struct KeptRecord {
+pub(super) struct KeptRecord {
     #[rkyv(with = AsText)]
     key: Arc<str>,
     born: SegmentId,
@@ -57,13 +57,13 @@ pub(in crate::state::manifest) struct KeptRecord {
 
 /// Past of a state that a snapshot has begun with, but for its versions.
 #[derive(Debug, Default)]
-pub(in crate::state::manifest) struct FrozenPast {
-    pub(in crate::state::manifest) head: Option<PastRecord>,
+pub(super) struct FrozenPast {
+    pub(super) head: Option<PastRecord>,
     horizons: std::vec::IntoIter<(String, [u64; 2])>,
 }
 
 impl Past {
-    pub(in crate::state::manifest) fn freeze(&self) -> FrozenPast {
+    pub(super) fn freeze(&self) -> FrozenPast {
         let holds = self.holds.iter().flat_map(|(bucket, holds)| {
             holds.iter().map(|(holder, hold)| HoldRecord {
                 bucket: bucket.to_string(),
@@ -85,7 +85,7 @@ impl Past {
     }
 
     /// Adds the next horizon of a snapshot. Returns false if it is out of order or beyond the snapshot.
-    pub(in crate::state::manifest) fn restore_horizon(
+    pub(super) fn restore_horizon(
         &mut self,
         bucket: &str,
         at: &[rkyv::Archived<u64>; 2],
@@ -98,25 +98,25 @@ impl Past {
     }
 
     /// Returns whether a version of this id is from after the switch.
-    pub(in crate::state::manifest) fn may_have(&self, id: SegmentId) -> bool {
+    pub(super) fn may_have(&self, id: SegmentId) -> bool {
         self.switched.is_some_and(|switched| switched.index <= id.index.0)
     }
 }
 
 impl FrozenPast {
     /// Returns whether horizons are left for a part.
-    pub(in crate::state::manifest) fn has_horizons(&self) -> bool {
+    pub(super) fn has_horizons(&self) -> bool {
         self.horizons.len() > 0
     }
 
-    pub(in crate::state::manifest) fn next_horizons(&mut self) -> PastPart {
+    pub(super) fn next_horizons(&mut self) -> PastPart {
         PastPart::Horizons(self.horizons.by_ref().take(HORIZONS_MAX).collect())
     }
 }
 
 impl ArchivedPastRecord {
     /// Returns a past without horizons and versions, unless the record breaks a rule.
-    pub(in crate::state::manifest) fn restore(&self, snapshot: LogIndex) -> Option<Past> {
+    pub(super) fn restore(&self, snapshot: LogIndex) -> Option<Past> {
         let mut past = Past {
             switched: Some(stamp_of(&self.switched)),
             ticked: stamp_of(&self.ticked),
@@ -141,7 +141,7 @@ impl ArchivedPastRecord {
 }
 
 impl KeptRecord {
-    pub(in crate::state::manifest) fn new(kept: &Kept) -> Self {
+    pub(super) fn new(kept: &Kept) -> Self {
         Self {
             key: Arc::clone(&kept.key),
             born: kept.born,
@@ -152,13 +152,13 @@ impl KeptRecord {
     }
 
     /// Size of a version's record in an archive, in bytes.
-    pub(in crate::state::manifest) fn bytes(kept: &Kept) -> usize {
+    pub(super) fn bytes(kept: &Kept) -> usize {
         size_of::<ArchivedKeptRecord>() + kept.key.len()
     }
 }
 
 impl ArchivedKeptRecord {
-    pub(in crate::state::manifest) fn native(&self) -> Kept {
+    pub(super) fn native(&self) -> Kept {
         Kept {
             key: self.key.as_str().into(),
             born: self.born.native(),
