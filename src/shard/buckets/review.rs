@@ -1,4 +1,4 @@
-//! Looks at this node's disk, makes its budget for the past, and tells the other shards of the disk what this one takes.
+//! Looks at this node's disk, makes its budget for the past, and tells the disk's other shards what this one takes.
 
 use std::rc::Rc;
 

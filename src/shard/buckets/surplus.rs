@@ -1,7 +1,7 @@
 //! Chooses the versions that the next tick is to forget. Pure.
 //!
-//! Versions go when their time is over. Those without a promise and a hold also go for the budget: the largest such past
-//! gives way first, so that the churn of one bucket leaves the few versions of another.
+//! Versions go when their time is over. Those without a promise and a hold also go for the budget: the largest such
+//! past gives way first, so that the churn of one bucket leaves the few versions of another.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::iter::Peekable;

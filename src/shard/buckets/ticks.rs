@@ -10,7 +10,7 @@ use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::state::manifest::{Ages, State, TICK_GAP_MAX};
 use crate::uring::{Core, timeout};
 
-/// Longest time between two ticks, and that while there are versions. A stop of all holders loses so much of their ages.
+/// Longest time between two ticks, and that while there are versions. A stop may lose so much of their ages.
 const IDLE_INTERVAL: Nanos = Nanos::from_secs(3600);
 const INTERVAL: Nanos = Nanos::from_secs(300);
 /// Shortest pause between two looks for a surplus.
@@ -72,7 +72,7 @@ impl Buckets {
         self.yielding.set(yielding(state, &table));
         let surplus =
             surplus(state, &table, self.agreed_budget(), now.map(|now| Ages { now, ran: ran_then }));
-        // A new version takes its running time from the clock's lead over the last tick, and would stay that much longer.
+        // A new version takes its running time from the clock's lead over the last tick, and stays that much longer.
         let lacks_time = now.is_some_and(|now| {
             self.may_lack_time.take() && Nanos(now.0.saturating_sub(last.time)) > ran.plus(LOST_MIN)
         });

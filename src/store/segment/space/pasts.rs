@@ -1,5 +1,5 @@
-//! Room that the buckets' pasts take on the disks of a node. Only a node knows all shards of a disk, so each shard posts
-//! its figures here, and reads those of the others.
+//! Room that the buckets' pasts take on the disks of a node. Only a node knows all shards of a disk, so each shard
+//! posts its figures here, and reads those of the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
