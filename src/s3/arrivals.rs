@@ -27,7 +27,7 @@ impl Arrivals {
 
 impl Arrival<'_> {
     /// Notes that so many bytes of the body have arrived. Without a told size, they have to fit the quota together
-    /// with the other bodies. A told size was judged alone, because an attempt that its client has left may still count.
+    /// with the other bodies. A told size was judged alone, because an abandoned attempt may still count.
     pub(super) async fn note(&mut self, bytes: u64, is_told: bool) -> Result<()> {
         let Some(added @ 1..) = self.quota.added_by(bytes) else { return Ok(()) };
         let of_others = self.count(added);

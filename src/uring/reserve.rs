@@ -189,7 +189,7 @@ impl Reserve {
     /// file system tells none.
     ///
     /// `is_short` tells whether a figure would make the caller refuse or give up data. Such a figure has every write
-    /// and every removal so far. That takes a commit on btrfs, so a lack that the caller cannot act on should not count.
+    /// and every removal so far. That takes a commit on btrfs, so it should be false if the caller cannot act.
     pub async fn space(&self, is_short: impl Fn(Space) -> bool) -> Option<Space> {
         self.look_if_due().await;
         if is_short(self.ungranted()?) {
