@@ -131,7 +131,7 @@ faults! {
     slow_an_attempt_after_its_call_is_found:
         "linearizable", LaterAttemptIgnored, 212, [Objects, Ambush, HandOver];
     slow_a_leader_that_trusts_its_own_clock_is_found:
-        "dates", OwnClockTrusted, 1, [WrongClock, Kill];
+        "dates", OwnClockTrusted, 387, [WrongClock, Kill];
     slow_an_object_whose_time_falls_is_found:
         "object_times", ObjectTimeFalls, 66, [Objects, Ambush, HandOver];
     slow_a_part_that_stays_is_found:

@@ -88,9 +88,10 @@ fn slow_old_keys_go_by_the_clocks_of_a_majority_and_one_wrong_clock_only_takes_i
     };
 
     restart(&mut store, 3, 3);
-    let is_in_balancer = |node| store.request(node, "GET /-/ready").send(b"").status == 200;
+    let is_in_balancer =
+        |at: usize| support::http::request(&store.fleet.admin[at].to_string(), "GET /-/ready").status == 200;
     store.fleet.wait("only the node with the wrong clock takes no clients", |_| {
-        [1, 2, 3].map(is_in_balancer) == [true, true, false]
+        [0, 1, 2].map(is_in_balancer) == [true, true, false]
     });
     store.fleet.wait("the healthy cluster warns of that clock", |fleet| {
         let checked = fleet.run(1, &["cluster", "--check"]);
