@@ -1,26 +1,23 @@
 //! Questions about buckets to this node's manifests and to its trash. All calls block.
 
 use super::engine::Engine;
+use super::past::{OldestRecords, PAGE_BYTES, kept_pasts, pair_of, text_bytes};
 use super::shard::Shard;
 use crate::base::buckets::{
     BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL, QUOTA_LABEL, RULES_LABEL,
 };
-use crate::base::ids::{Nanos, SegmentId, ShardId, UnixNanos};
+use crate::base::ids::{Nanos, ShardId, UnixNanos};
 use crate::base::limits::PAGE_ENTRIES_MAX;
-use crate::node::calls::read::enter;
 use crate::node::state::request::ask_core;
 use crate::shard;
 use crate::shard::types::buckets::{
-    BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
+    BucketNote, BucketRoom, BucketVersion, LiveBucket, NotePage, ShardBuckets, TrashedBucket,
 };
 use crate::shard::types::error::LocateError;
 use crate::shard::types::reply::NoAnswer;
-use crate::state::manifest::Entry;
 use crate::store::segment::{SegmentVersion, TrashIndex, TrashNote, TrashState};
 use crate::uring::Room;
 
-/// Bytes of paths and labels after which a page ends.
-const PAGE_BYTES: usize = 256 << 10;
 /// Notes that one page looks at. The cores wait for the table meanwhile.
 const LOOKS_MAX: usize = 8192;
 
@@ -33,8 +30,10 @@ impl LocalBuckets<'_> {
     /// Returns the buckets of each shard that has any, in its manifest or in the trash. No key is read.
     pub fn figures(self) -> Result<Vec<ShardBuckets>, NoAnswer> {
         let shards = (0..self.0.config().shards).filter_map(|id| self.0.shard(ShardId(id)).ok());
-        let ask =
-            |shard: Shard| (shard.id(), shard.ask(async |shard| Ok::<_, LocateError>(live_buckets(shard))));
+        let ask = |shard: Shard| {
+            let records = self.0.local::<OldestRecords>();
+            (shard.id(), shard.ask(async move |shard| Ok::<_, LocateError>(live_buckets(shard, &records))))
+        };
         let asked = Vec::from_iter(shards.map(ask));
         let trash = self.trash()?;
         let mut all = Vec::new();
@@ -115,10 +114,13 @@ impl LocalBuckets<'_> {
     pub fn room(self, shard: ShardId, bucket: &str) -> Result<Option<BucketRoom>, NoAnswer> {
         let bucket = bucket.to_owned();
         let pair = |room: Room| [room.bytes, room.inodes];
+        let of_pasts = self.0.shard(shard).ok().and_then(|shard| {
+            shard.ask(async |shard| Ok::<_, LocateError>(shard.store().space.yielding_pasts())).wait().ok()
+        });
         let told = ask_core(self.0.first_core(), async move |node| {
             let Some(trash) = &node.trash else { return Ok(None) };
             Ok(trash.room_for_restore(shard, &bucket).await.map(|room| BucketRoom {
-                free: pair(room.free),
+                free: pair(room.free.plus(of_pasts.unwrap_or_default())),
                 for_undoing: room.for_undoing.map(pair),
                 beside_undoing: pair(room.beside_undoing),
             }))
@@ -134,36 +136,7 @@ impl LocalBuckets<'_> {
     }
 }
 
-/// Returns the versions whose paths begin with a text, from a path on. The page is as current as a `get`.
-///
-/// # Errors
-/// Those of a `get`.
-pub fn live_versions(shard: &Shard, prefix: String, from: String) -> Result<LivePage, LocateError> {
-    let scope = shard.scope();
-    let page = shard.ask(async move |shard| {
-        let index = enter(shard, &scope).await?;
-        let state = shard.replica.manifest();
-        let entries = state.by_path(&from).into_iter().chain(state.after_path(Some(&from)));
-        let mut entries = entries.take_while(|entry| entry.path().as_str().starts_with(&prefix));
-        let mut versions = Vec::new();
-        let mut bytes = 0;
-        while bytes < PAGE_BYTES && versions.len() < PAGE_ENTRIES_MAX {
-            let Some(entry) = entries.next() else { break };
-            let version = live_version(entry);
-            bytes += text_bytes(&version);
-            versions.push((version, entry.dated_at.0));
-        }
-        Ok(LivePage {
-            versions,
-            has_more: entries.next().is_some(),
-            index: index.0,
-            clock: state.clock().cloned(),
-        })
-    });
-    page.wait()
-}
-
-fn live_buckets(shard: &shard::Shard) -> ShardBuckets {
+fn live_buckets(shard: &shard::Shard, records: &OldestRecords) -> ShardBuckets {
     let state = shard.replica.manifest();
     let live = shard.buckets.sizes().into_iter().filter_map(|(name, size)| {
         let of = |folder: &str| state.by_path(&format!("{folder}{name}"));
@@ -188,17 +161,8 @@ fn live_buckets(shard: &shard::Shard) -> ShardBuckets {
         applied: Some(state.applied().0),
         era: state.clock().map(|clock| clock.era.time),
         live: live.collect(),
+        pasts: kept_pasts(shard, records),
         ..ShardBuckets::default()
-    }
-}
-
-fn live_version(entry: &Entry) -> BucketVersion {
-    BucketVersion {
-        path: entry.path().as_str().to_owned(),
-        id: pair_of(entry.id),
-        root: entry.root.to_string(),
-        bytes: entry.bytes,
-        labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     }
 }
 
@@ -216,12 +180,4 @@ fn bucket_note(note: &TrashNote, state: TrashState) -> BucketNote {
         is_kept: state == TrashState::Kept,
         is_pending: state == TrashState::Expected,
     }
-}
-
-fn pair_of(id: SegmentId) -> (u64, u32) {
-    (id.index.0, id.ordinal)
-}
-
-fn text_bytes(version: &BucketVersion) -> usize {
-    version.path.len() + version.labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
 }

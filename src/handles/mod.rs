@@ -23,6 +23,7 @@ pub(crate) mod keys;
 pub(crate) mod listing;
 pub(crate) mod object;
 mod open_verified;
+pub(crate) mod past;
 mod placement;
 pub(crate) mod put_stream;
 mod registrar;

@@ -90,7 +90,8 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
     Ok(created(bucket))
 }
 
-/// Makes a bucket as CreateBucket does, for an operator. Returns false if it exists. It may use the reserve, as a restore on a full disk must.
+/// Makes a bucket as CreateBucket does, for an operator. Returns false if it exists.
+/// It may use the reserve, as a restore on a full disk must.
 ///
 /// # Errors
 /// The status of HTTP that S3 would answer with, and the reason.

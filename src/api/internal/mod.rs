@@ -125,12 +125,16 @@ pub mod buckets {
     };
     #[cfg(feature = "backup")]
     pub use crate::flows::backup::{SavedBucket, saved_bucket};
+    #[cfg(feature = "server")]
+    pub use crate::flows::restore::past::{Derivation, PastState};
     pub use crate::handles::bucket_limits::{
         BucketUse, Cutoff, OldPage, bucket_use, old_uploads, old_versions, ruled_buckets,
     };
-    pub use crate::handles::buckets::{LocalBuckets, live_versions};
+    pub use crate::handles::buckets::LocalBuckets;
+    pub use crate::handles::past::{kept_page, live_page};
     pub use crate::shard::types::buckets::{
-        BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
+        BucketNote, BucketRoom, BucketVersion, Horizon, KeptPage, KeptPast, KeptVersion, LiveBucket,
+        LivePage, NotePage, ShardBuckets, TrashedBucket,
     };
     pub use crate::store::blocking::digests::RootHasher;
 }

@@ -70,7 +70,7 @@ impl Moment {
     /// Returns this moment, or the one after an index if that is earlier.
     #[must_use]
     pub fn at_most(self, index: u64) -> Self {
-        Self { ceiling: index, ..self }
+        Self { ceiling: self.ceiling.min(index), ..self }
     }
 
     /// Returns whether an entry precedes the moment.

@@ -123,6 +123,13 @@ impl LogClock {
         }
     }
 
+    /// Returns the earliest time that names a place from an entry on. A later fall leads to times before its own.
+    #[must_use]
+    pub fn earliest_from(&self, entry: Stamp) -> u64 {
+        let later = self.jumps.iter().map(|jump| jump.to).filter(|to| to.index > entry.index);
+        later.map(|to| self.true_time(to)).fold(self.true_time(entry), u64::min)
+    }
+
     /// Returns the date of an entry, moved by each later jump. The log has run for the time from there to its present.
     pub(crate) fn without_jumps(&self, entry: Stamp) -> u64 {
         let later = self.jumps.iter().rev().take_while(|jump| jump.to.index > entry.index);

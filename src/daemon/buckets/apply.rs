@@ -18,9 +18,9 @@ pub(super) fn write_batch<'s>(
 ) -> Result<&'s [Step], Stop> {
     let (batch, rest) = steps.split_at(Writer::batch_len(steps));
     load(writer, contents, batch)?;
-    contents.job.proceed()?;
+    contents.proceed()?;
     let flushed = block_on(writer.flush());
-    let mut without_source = Vec::new();
+    let mut refused_copies = Vec::new();
     for (position, outcome) in writer.take_outcomes() {
         let step = &batch[position];
         match outcome {
@@ -32,10 +32,7 @@ pub(super) fn write_batch<'s>(
                     "a client has changed it since the plan; it stays as that client has left it",
                 );
             }
-            // The source of the copy has changed, and its earlier version is on the way to the trash.
-            Outcome::Refused(_) if step.is_copy => {
-                without_source.push(Step { is_copy: false, ..step.clone() })
-            }
+            Outcome::Refused(error) if step.is_copy => refused_copies.push((step, error)),
             Outcome::Refused(error) => fail(contents, step, error.to_string()),
         }
     }
@@ -44,7 +41,8 @@ pub(super) fn write_batch<'s>(
         return Err(Stop(Phase::Failed, why));
     }
     flushed.map_err(stop_for)?;
-    let mut again = &without_source[..];
+    let repeated = with_other_sources(contents, refused_copies)?;
+    let mut again = &repeated[..];
     while !again.is_empty() {
         again = write_batch(writer, contents, again)?;
     }
@@ -57,6 +55,25 @@ pub(super) fn stop_for(error: ChangeError) -> Stop {
     } else {
         refusal_of(&error).into()
     }
+}
+
+/// Returns the refused copies whose sources have left their paths since the plan, and names the others.
+fn with_other_sources(contents: &Contents<'_>, copies: Vec<(&Step, ChangeError)>) -> Result<Vec<Step>, Stop> {
+    let Some(sources) = contents.sources.filter(|_| !copies.is_empty()) else { return Ok(Vec::new()) };
+    sources.renew()?;
+    sources.refresh()?;
+    let mut repeated = Vec::new();
+    for (step, error) in copies {
+        let has_gone = matches!(error, ChangeError::ConditionFailed { .. } | ChangeError::NotFound { .. });
+        match step.wanted.as_ref().and_then(|version| sources.kept_as(version.id)) {
+            _ if !has_gone => fail(contents, step, error.to_string()),
+            Some(kept) => repeated.push(Step { wanted: Some(kept), ..step.clone() }),
+            // The version may be on its way to a trash.
+            None if sources.places.is_some() => repeated.push(Step { is_copy: false, ..step.clone() }),
+            None => fail(contents, step, "its version was forgotten since the plan"),
+        }
+    }
+    Ok(repeated)
 }
 
 /// Adds changes with their contents to the writer, and names those whose content cannot be had.

@@ -1,7 +1,7 @@
-//! Reads the contents of a restore from the trashes, from live keys or from the command, and verifies them.
+//! Reads the contents of a restore from their shard, from the trashes or from the command, and verifies them.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,7 @@ use super::apply::stop_for;
 use super::job::RestoreJob;
 use super::members::{self, PIECE_BYTES, Question, ask_for_bytes};
 use super::messages::{FedPiece, Phase, Stop, WantedPiece};
+use super::sources::Sources;
 use crate::base::ids::{NodeId, ShardId};
 use crate::flows::restore::migrate::Place;
 use crate::flows::restore::{Incoming, Payload, segment_id};
@@ -35,15 +36,13 @@ const DAMAGED: &str = "the content is damaged";
 pub(super) struct Contents<'a> {
     engine: &'a Engine,
     pub(super) job: &'a RestoreJob,
-    /// Shard of the source, and the places of each root there. `None` if the command has a backup.
-    places: Option<Places>,
+    /// `None` if the command has a backup.
+    pub(super) sources: Option<&'a Sources<'a>>,
     /// Nodes that have not answered. They are asked last.
     silent: RefCell<BTreeSet<NodeId>>,
     /// Whether some content has not come in its time. A partial restore then waits for no further one.
     has_waited: Cell<bool>,
 }
-
-type Places = (ShardId, BTreeMap<String, Vec<Place>>);
 
 /// Content, or the reason why it cannot be had. The outer error ends the restore.
 pub(super) type Read<T> = Result<Result<T, String>, Stop>;
@@ -57,8 +56,14 @@ enum Way {
 }
 
 impl<'a> Contents<'a> {
-    pub(super) fn new(engine: &'a Engine, job: &'a RestoreJob, places: Option<Places>) -> Self {
-        Self { engine, job, places, silent: RefCell::default(), has_waited: Cell::default() }
+    pub(super) fn new(engine: &'a Engine, job: &'a RestoreJob, sources: Option<&'a Sources<'a>>) -> Self {
+        Self { engine, job, sources, silent: RefCell::default(), has_waited: Cell::default() }
+    }
+
+    /// Returns while the command is there, and keeps the sources held.
+    pub(super) fn proceed(&self) -> Result<(), Stop> {
+        self.job.proceed()?;
+        self.sources.map_or(Ok(()), Sources::renew_if_due)
     }
 
     /// Returns contents of at most one piece each, for puts into a shard.
@@ -67,7 +72,7 @@ impl<'a> Contents<'a> {
         target: &Shard,
         versions: &[&BucketVersion],
     ) -> Result<Vec<Result<Payload, String>>, Stop> {
-        if self.places.is_some() {
+        if self.sources.is_some() {
             return versions.iter().map(|version| self.read(target, version)).collect();
         }
         let mut contents = Vec::new();
@@ -129,22 +134,31 @@ impl<'a> Contents<'a> {
                 };
             }
             thread::sleep(PENDING_INTERVAL);
+            self.sources.map_or(Ok(()), Sources::refresh)?;
         }
     }
 
     fn ways(&self, version: &BucketVersion) -> Result<Vec<Way>, Stop> {
-        let Some((shard, places)) = &self.places else { return Ok(vec![Way::Command]) };
-        let places = places.get(&version.root).map_or(&[][..], Vec::as_slice);
+        let Some(sources) = self.sources else { return Ok(vec![Way::Command]) };
+        let shard = sources.manifest.shard;
+        let own = [Place::Live(version.id)];
+        let places = match &sources.places {
+            Some(places) => places.get(&version.root).map_or(&[][..], Vec::as_slice),
+            None => &own[..],
+        };
         let trashed = places.iter().filter_map(|place| match *place {
-            Place::Trash(node, id) => Some(Way::Trash(node, *shard, id)),
+            Place::Trash(node, id) => Some(Way::Trash(node, shard, id)),
             Place::Live(_) => None,
         });
         let mut ways = Vec::from_iter(trashed);
-        // A live version may have moved to the trash since the plan, also by this restore.
+        // A key may have gone since the plan, also by this restore.
         if let Some(&Place::Live(id)) = places.first() {
-            let holders = members::holders(self.engine, *shard)?;
-            ways.extend(holders.iter().map(|node| Way::Live(*node, *shard, id)));
-            ways.extend(holders.iter().map(|node| Way::Trash(*node, *shard, id)));
+            let holders = members::holders(self.engine, shard)?;
+            let now = sources.kept_as(id).map_or(id, |kept| kept.id);
+            ways.extend(holders.iter().map(|node| Way::Live(*node, shard, now)));
+            if sources.places.is_some() {
+                ways.extend(holders.iter().map(|node| Way::Trash(*node, shard, id)));
+            }
         }
         ways.sort_by_key(|way| self.is_silent(*way));
         Ok(ways)
@@ -157,7 +171,7 @@ impl<'a> Contents<'a> {
     fn copy(&self, version: &BucketVersion, way: Way, mut incoming: Incoming) -> Read<Payload> {
         let mut offset = 0;
         while offset < version.bytes {
-            self.job.proceed()?;
+            self.proceed()?;
             let asked_at = Instant::now();
             let piece = match self.piece(version, way, offset)? {
                 Ok(piece) if piece.is_empty() => break,

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::members::{self, Question, WITHIN, ask, ask_each};
-use crate::base::buckets::reach;
+use super::migrate::noted_past;
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::daemon::http::{Refusal, unavailable};
 use crate::handles::buckets::LocalBuckets;
 use crate::handles::engine::Engine;
-use crate::shard::types::buckets::{LiveBucket, ShardBuckets, TrashedBucket};
+use crate::shard::types::buckets::{KeptPast, LiveBucket, ShardBuckets, TrashedBucket};
 
 /// Buckets of which a member tells at a time. They fit one message.
 const PAGE_BUCKETS: usize = 2000;
@@ -22,11 +22,11 @@ const LEADER_TIME: Nanos = Nanos::from_secs(4);
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BucketList {
-    /// Buckets in the order of their names, with the deleted ones that a trash still has.
+    /// Buckets in the order of their names, with the deleted ones that still have a past.
     pub buckets: Vec<BucketRow>,
     /// Shards of which no holder has told a current state, so that their buckets are missing.
     pub silent_shards: Vec<u32>,
-    /// Members that have not answered. Their trashes do not count.
+    /// Members that have not answered.
     pub silent_nodes: Vec<u64>,
 }
 
@@ -36,7 +36,7 @@ pub struct BucketList {
 pub struct BucketRow {
     /// Name of the bucket.
     pub name: String,
-    /// Whether the bucket is deleted, and a trash still has versions of it.
+    /// Whether the bucket is deleted, and versions of it are still kept.
     pub is_deleted: bool,
     /// Whether a restore into the bucket runs, or was interrupted.
     pub is_restoring: bool,
@@ -53,11 +53,11 @@ pub struct BucketRow {
     pub quota_bytes: Option<u64>,
     /// Number of the rules of expiry that are enabled.
     pub expiry_rules: u64,
-    /// Number of versions in the trash of the node that has most.
+    /// Number of the deleted and replaced versions that are kept.
     pub trash_files: u64,
-    /// Space of these versions.
+    /// Space that is charged for these versions.
     pub trash_bytes: u64,
-    /// Time for which the trash keeps the versions. 0 keeps nothing, and `None` leaves it to each node.
+    /// Time for which the versions are promised. 0 keeps nothing, and `None` leaves it to `[trash]` of the holders.
     pub keep_seconds: Option<u64>,
     /// Earliest time to which the bucket can be restored, in seconds since 1970.
     pub restorable_since: Option<u64>,
@@ -90,12 +90,17 @@ pub fn list(engine: &Engine) -> Result<BucketList, Refusal> {
     Ok(BucketList { buckets: with_folders(engine, rows(&told)), silent_shards, silent_nodes })
 }
 
+/// Returns the second to which a bucket goes back by the list, as these members know it.
+pub(super) fn restorable_since(engine: &Engine, nodes: &[NodeId], bucket: &str) -> Option<u64> {
+    of_members(engine, nodes).into_iter().find(|row| row.name == bucket)?.restorable_since
+}
+
 /// Returns the buckets as these members know them.
 pub(crate) fn of_members(engine: &Engine, nodes: &[NodeId]) -> Vec<BucketRow> {
     with_folders(engine, rows(&ask_for_figures(engine, nodes, &[]).0))
 }
 
-/// Returns the buckets of this node's shards, with its own trash.
+/// Returns the buckets of this node's shards, as it knows them alone.
 pub(crate) fn of_this_node(engine: &Engine) -> Result<Vec<BucketRow>, Refusal> {
     let figures = LocalBuckets(engine).figures().map_err(unavailable)?;
     let own = engine.config().node.0;
@@ -113,6 +118,7 @@ pub(super) fn figures(engine: &Engine, current: &[u32]) -> Result<Vec<ShardBucke
     for one in shards.iter_mut().filter(|one| stale.contains(&one.shard)) {
         one.applied = None;
         one.live.clear();
+        one.pasts.clear();
     }
     Ok(shards)
 }
@@ -120,13 +126,16 @@ pub(super) fn figures(engine: &Engine, current: &[u32]) -> Result<Vec<ShardBucke
 /// Returns the part of a node's figures that is about the first buckets after a name.
 pub(super) fn page_after(mut shards: Vec<ShardBuckets>, after: &str) -> FiguresPage {
     let names = shards.iter().flat_map(|one| {
-        one.live.iter().map(|bucket| &bucket.name).chain(one.trashed.iter().map(|bucket| &bucket.name))
+        let live = one.live.iter().map(|bucket| &bucket.name);
+        let pasts = one.pasts.iter().map(|past| &past.name);
+        live.chain(pasts).chain(one.trashed.iter().map(|bucket| &bucket.name))
     });
     let later = BTreeSet::from_iter(names.filter(|name| name.as_str() > after));
     let next = later.into_iter().nth(PAGE_BUCKETS).cloned();
     let is_in = |name: &String| name.as_str() > after && next.as_ref().is_none_or(|last| name <= last);
     for one in &mut shards {
         one.live.retain(|bucket| is_in(&bucket.name));
+        one.pasts.retain(|past| is_in(&past.name));
         one.trashed.retain(|bucket| is_in(&bucket.name));
     }
     FiguresPage { shards, next }
@@ -159,6 +168,7 @@ fn with_further_pages(
         for more in page.shards {
             if let Some(known) = all.shards.iter_mut().find(|known| known.shard == more.shard) {
                 known.live.extend(more.live);
+                known.pasts.extend(more.pasts);
                 known.trashed.extend(more.trashed);
             }
         }
@@ -179,13 +189,19 @@ pub(super) fn rows(told: &Told) -> Vec<BucketRow> {
                 (one, BTreeMap::from_iter(one.trashed.iter().map(|bucket| (&*bucket.name, bucket))))
             }));
         let with_files = nodes.values().flat_map(|one| &one.trashed).filter(|bucket| bucket.files > 0);
-        let names = BTreeSet::from_iter(live.keys().copied().chain(with_files.map(|bucket| &*bucket.name)));
+        let pasts = BTreeMap::from_iter(manifest.pasts.iter().map(|past| (&*past.name, past)));
+        let with_versions = manifest.pasts.iter().filter(|past| past.versions > 0).map(|past| &*past.name);
+        let deleted = with_versions.chain(with_files.map(|bucket| &*bucket.name));
+        let names = BTreeSet::from_iter(live.keys().copied().chain(deleted));
         let holders =
             Vec::from_iter(nodes.iter().filter(|(_, one)| one.applied.is_some()).map(|(node, _)| *node));
         rows.extend(names.into_iter().map(|name| {
             let parts =
                 Vec::from_iter(trashes.iter().map(|(one, by_name)| (*one, by_name.get(name).copied())));
-            BucketRow { holders: holders.clone(), ..row(name, manifest, live.get(name).copied(), &parts) }
+            BucketRow {
+                holders: holders.clone(),
+                ..row(name, manifest, live.get(name).copied(), pasts.get(name).copied(), &parts)
+            }
         }));
     }
     rows.sort_by(|one, other| one.name.cmp(&other.name));
@@ -196,15 +212,20 @@ fn row(
     name: &str,
     manifest: &ShardBuckets,
     live: Option<&LiveBucket>,
+    past: Option<&KeptPast>,
     trashes: &[(&ShardBuckets, Option<&TrashedBucket>)],
 ) -> BucketRow {
-    let trashed = || trashes.iter().filter_map(|(_, trashed)| *trashed);
-    let fullest = trashed().max_by_key(|one| (one.bytes, one.files));
-    let of_era = trashes.iter().filter(|(node, _)| Some(node.noted_era) == manifest.era);
-    let ranges = of_era.flat_map(|(node, trashed)| trashed.map_or(&node.noted, |one| &one.whole));
-    let reached = manifest.applied.and_then(|applied| reach(ranges.copied(), applied));
-    let existed_at = trashed().filter_map(|one| one.existed_at).chain(live.map(|live| live.created)).min();
-    let since = reached.map(|stamp| stamp.time.max(existed_at.unwrap_or_default()));
+    // The notes of the trashes end where the manifest begins to keep versions, and count only while it has all.
+    let last_noted = match past.map(|past| past.horizon) {
+        None => manifest.applied,
+        Some(horizon) => horizon.is_first.then(|| horizon.earliest.index.saturating_sub(1)),
+    };
+    let noted = noted_past(manifest, last_noted, trashes);
+    let created = past.map(|past| past.created).or(live.map(|live| live.created));
+    let existed_at = noted.existed_at.into_iter().chain(created).min().unwrap_or_default();
+    let noted_since = noted.since.map(|since| since.max(existed_at));
+    let noted_since = noted_since.filter(|since| past.is_none_or(|past| *since < past.horizon.earliest.time));
+    let since = noted_since.into_iter().chain(past.map(|past| past.since)).min();
     let present = live.cloned().unwrap_or_default();
     BucketRow {
         name: name.to_owned(),
@@ -216,9 +237,13 @@ fn row(
         upload_bytes: present.upload_bytes,
         quota_bytes: present.quota_bytes,
         expiry_rules: present.expiry_rules,
-        trash_files: fullest.map_or(0, |one| one.files),
-        trash_bytes: fullest.map_or(0, |one| one.bytes),
-        keep_seconds: live.map_or_else(|| fullest?.keep_seconds, |live| live.keep_seconds),
+        trash_files: past.map_or(0, |past| past.versions) + noted.fullest.map_or(0, |one| one.files),
+        trash_bytes: past.map_or(0, |past| past.bytes) + noted.fullest.map_or(0, |one| one.bytes),
+        keep_seconds: match (live, past) {
+            (Some(live), _) => live.keep_seconds,
+            (None, Some(past)) => past.keep_seconds,
+            (None, None) => noted.fullest.and_then(|one| one.keep_seconds),
+        },
         restorable_since: since.map(|time| time.div_ceil(Nanos::SECOND.0)),
         shard: manifest.shard,
         ..BucketRow::default()

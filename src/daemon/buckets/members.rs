@@ -12,11 +12,13 @@ use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Answer, Refusal, conflict, invalid, not_found, parse, unavailable};
 use crate::daemon::passing::{answer_of, passed_on};
 use crate::flows::restore::{self, segment_id};
-use crate::handles::buckets::{LocalBuckets, live_versions};
+use crate::handles::buckets::LocalBuckets;
 use crate::handles::engine::Engine;
+use crate::handles::past::{absent_versions, hold_past, kept_versions, live_versions};
 use crate::handles::repeat::repeat;
 use crate::handles::shard::Shard;
 use crate::s3;
+use crate::shard::types::buckets::VersionId;
 use crate::shard::types::error::LocateError;
 use crate::uring::block_on;
 
@@ -42,7 +44,14 @@ pub(super) enum Question {
     },
     /// Asks a holder for a `LivePage`.
     Live { shard: u32, prefix: String, from: String },
-    /// Asks a holder for a piece of a live version. The answer is its bytes.
+    /// Asks a holder for a `KeptPage`. This question and the next two are only for a shard that has a horizon. No
+    /// member of 0.1.19 gets them, because no shard has one before the level has risen.
+    Kept { shard: u32, bucket: String, prefix: String, after: VersionId },
+    /// Asks a holder which of some versions it lacks.
+    Absent { shard: u32, ids: Vec<VersionId> },
+    /// Lets a holder commit a hold on the state after an entry, or end it. The answer is false if it is refused.
+    HoldPast { shard: u32, bucket: String, holder: String, index: Option<u64> },
+    /// Asks a holder for a piece of a key or of a kept version. The answer is its bytes.
     Read { shard: u32, id: (u64, u32), offset: u64 },
     /// Asks for a `NotePage`.
     Notes { shard: u32, bucket: String, prefix: String, after: Option<String> },
@@ -153,13 +162,17 @@ fn send<'a>(engine: &'a Engine, node: NodeId, question: &'a Question) -> Pending
     }
     let time = match question {
         Question::Figures { .. }
+        | Question::Absent { .. }
         | Question::Notes { .. }
         | Question::Hold { .. }
         | Question::Room { .. }
         | Question::Clock => BRIEF_TIME,
-        Question::Live { .. } | Question::Read { .. } | Question::Change { .. } | Question::Restore(_) => {
-            ANSWER_TIME
-        }
+        Question::Live { .. }
+        | Question::Kept { .. }
+        | Question::HoldPast { .. }
+        | Question::Read { .. }
+        | Question::Change { .. }
+        | Question::Restore(_) => ANSWER_TIME,
     };
     let body = serde_json::to_string(question).expect("plain values serialise");
     let reply = engine.admin().read_at(node, passed_on(BETWEEN_MEMBERS, body), time);
@@ -188,6 +201,18 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
                 live_versions(&shard, prefix.clone(), from.clone())
                     .map_err(|error| unread(&shard, &error))?,
             )
+        }
+        Question::Kept { shard, bucket, prefix, after } => {
+            let shard = handle(engine, *shard)?;
+            let page = kept_versions(&shard, bucket.clone(), prefix.clone(), *after);
+            encode(page.map_err(|error| unread(&shard, &error))?)
+        }
+        Question::Absent { shard, ids } => {
+            let shard = handle(engine, *shard)?;
+            encode(absent_versions(&shard, ids.clone()).map_err(|error| unread(&shard, &error))?)
+        }
+        Question::HoldPast { shard, bucket, holder, index } => {
+            encode(hold_past(&handle(engine, *shard)?, bucket, holder, *index).map_err(unavailable)?)
         }
         Question::Read { shard, id, offset } => {
             let shard = handle(engine, *shard)?.stale();

@@ -49,6 +49,9 @@ pub struct Order {
     /// Fraction of that time, in nanoseconds. 0.1.19 refuses it.
     #[serde(skip_serializing_if = "is_zero")]
     pub at_nanos: u64,
+    /// Last log entry of the state, if the log has passed that time twice. 0.1.19 refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
     /// Time as it was typed. An unfinished restore is resumed by the same words, or by the same `at`.
     pub words: String,
     /// Name of the backup whose keys and contents the command sends.
@@ -95,7 +98,7 @@ pub enum Phase {
     Restoring,
     /// The plan is carried out, but for the `failures`.
     Done,
-    /// The nodes lack a note or a content, and nothing was changed.
+    /// The bucket does not go back to that time, or the nodes lack a content.
     Lacking,
     /// The disks lack room.
     Full,
@@ -115,7 +118,7 @@ pub struct RestoreProgress {
     pub phase: Phase,
     /// Time of the state or of the backup, in seconds since 1970.
     pub at: u64,
-    /// Last log entry of the state that has changed these keys. `None` for a backup, and if the notes have a gap.
+    /// Last log entry of the state that has changed these keys. `None` for a backup, and if versions may be missing.
     pub index: Option<u64>,
     /// Fraction of `at`, in nanoseconds.
     #[serde(default)]
@@ -127,8 +130,11 @@ pub struct RestoreProgress {
     pub is_resumed: bool,
     /// Whether the plan makes the target.
     pub creates_bucket: bool,
-    /// Whether a trash keeps the versions that the plan replaces or deletes.
+    /// Whether the versions that the plan replaces or deletes are kept.
     pub can_be_undone: bool,
+    /// Whether they are kept only while the disks have room, because the target has no `--keep`.
+    #[serde(default)]
+    pub undoing_needs_room: bool,
     /// Number of keys that the plan adds.
     pub added: u64,
     /// Number of keys that it replaces.

@@ -5,21 +5,26 @@
 //!
 //! A restore runs on a node that may write its target, while the command asks for its progress:
 //! 1. `job` has the restores of this node, and `messages` what they exchange with the command.
-//! 2. `restore` is the course of one. `gather` asks all members for the versions and the notes of the bucket.
-//! 3. `flows::restore` derives the state at one place of the log from those, and the changes that lead there.
-//! 4. `apply` feeds the changes to the writer of that module, with the bytes that `contents` reads.
+//! 2. `restore` is the course of one. It takes a `hold` on the past, and `manifest` reads that from a holder.
+//! 3. `wanted` has `flows::restore` derive the state at one place of the log. `migrate` serves the earlier times.
+//! 4. `apply` feeds the changes to the writer of that module. They are copies, whose `sources` may move meanwhile.
+//!    Another shard or a backup gives bytes instead, which `contents` reads.
 
 mod apply;
 mod change;
 mod contents;
 mod due;
 mod expiry;
+mod hold;
 mod job;
 mod list;
+mod manifest;
 mod members;
 mod messages;
 mod migrate;
 mod restore;
+mod sources;
+mod wanted;
 
 pub use change::{BucketChange, BucketChanged, change};
 pub use expiry::expire;
@@ -28,4 +33,4 @@ pub use list::{BucketList, BucketRow, list};
 pub(crate) use list::{of_members, of_this_node};
 pub(crate) use members::{BETWEEN_MEMBERS, answer_member, writer_of};
 pub use messages::{FedPiece, Order, Phase, RestoreProgress, RestoreStep};
-pub(crate) use migrate::gather::maybe_not_last;
+pub(crate) use migrate::maybe_not_last;

@@ -1,6 +1,8 @@
-//! Course of one restore: it holds the trash, plans, checks the room, waits for its confirmation, and commits.
+//! Course of one restore: it holds the past, plans, waits for its confirmation, and commits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -8,15 +10,22 @@ use serde::{Deserialize, Serialize};
 use super::apply::{stop_for, write_batch};
 use super::change::{commit, find, make};
 use super::contents::Contents;
+use super::hold::PastHold;
 use super::job::RestoreJob;
+use super::list;
+use super::manifest::Manifest;
 use super::members::{self, Question, ask_each};
 use super::messages::{Order, Phase, Stop, time_of};
-use super::migrate::gather;
-use crate::base::buckets::BUCKET_RESTORES;
-use crate::base::ids::{Nanos, NodeId, ShardId};
+use super::migrate::TrashHolds;
+use super::sources::Sources;
+use super::wanted::{Wanted, When};
+use crate::base::buckets::{BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL};
+use crate::base::ids::Nanos;
 use crate::daemon::clock::since_epoch;
+use crate::daemon::http::{Refusal, unavailable};
 use crate::flows::restore::Writer;
-use crate::flows::restore::migrate::{PastState, Place};
+use crate::flows::restore::migrate::{check_undoing, loses_source};
+use crate::flows::restore::past::before;
 use crate::flows::restore::plan::{Plan, Supply};
 use crate::handles::engine::Engine;
 use crate::handles::repeat::repeat;
@@ -26,11 +35,13 @@ use crate::shard::types::batch::Batch;
 use crate::shard::types::buckets::{BucketRoom, BucketVersion, LivePage};
 use crate::shard::types::condition::Condition;
 use crate::shard::types::error::LocateError;
+use crate::state::manifest::VERSIONS_PREFIX;
 use crate::uring::block_on;
 
-/// Time for which the trashes keep the sources after the last sign of a restore, and the interval of these signs.
-const HOLD_SECONDS: u64 = 86_400;
-const HOLD_AGAIN: Duration = Duration::from_secs(60);
+/// Time without progress after which a version that no holder has counts as lost, and the interval of the looks. A
+/// version lands shortly after its removal.
+const LANDING_TIME: Duration = Duration::from_secs(10);
+const LANDING_INTERVAL: Duration = Duration::from_millis(100);
 /// Time-out of each wait of a commit in which no bytes move.
 const COMMIT_TIME: Nanos = Nanos::from_secs(20);
 
@@ -44,9 +55,12 @@ struct Begun {
     at: u64,
     #[serde(default)]
     at_nanos: u64,
-    /// Era of the source's log, and the last entry of the state.
+    /// Era of the source's log, and the last entry that may be part of the state.
     era: Option<u64>,
     index: Option<u64>,
+    /// Entry that the operator has chosen for a time that occurs twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    chosen: Option<u64>,
     /// Id of the target's record. The object outlasts a deletion of that bucket, and then counts no longer.
     record: String,
 }
@@ -55,97 +69,106 @@ struct Restore<'a> {
     engine: &'a Engine,
     job: &'a RestoreJob,
     order: &'a Order,
-    source: ShardId,
+    source: &'a Manifest<'a>,
     target: Shard,
-    /// Members that have answered so far. A frozen one would delay every step.
-    nodes: Vec<NodeId>,
-    silent: Vec<String>,
-}
-
-/// Keys that the target is to get.
-struct Wanted {
-    state: PastState,
-    /// Versions that the source has now.
-    live: Option<LivePage>,
-    begun: Begun,
+    hold: PastHold<'a>,
+    trashes: TrashHolds<'a>,
+    /// Whether the target has the object of this restore, so that a later run can resume it.
+    is_open: Cell<bool>,
 }
 
 pub(super) fn run(engine: &Engine, job: &RestoreJob) -> Result<(), Stop> {
     let order = &job.order;
     let source = members::shard_of(engine, &order.bucket, false)?;
+    let source = &Manifest::new(engine, source, &order.bucket, &order.prefix);
     let target =
         members::handle(engine, members::shard_of(engine, order.target(), false)?.0)?.within(COMMIT_TIME);
-    let mut restore =
-        Restore { engine, job, order, source, target, nodes: members::all(engine)?, silent: Vec::new() };
-    restore.hold(HOLD_SECONDS);
+    let hold = PastHold::new(source, order);
+    let trashes = TrashHolds::new(engine, order, source.shard);
+    let restore = Restore { engine, job, order, source, target, hold, trashes, is_open: Cell::new(false) };
     let result = restore.run();
-    // An interrupted restore keeps its sources, so that it can be resumed.
-    let is_open = find(&restore.target, &restore.path()).map_or(true, |begun| begun.is_some());
-    if !is_open {
-        restore.hold(0);
+    if let Err(refusal) = restore.release(result.is_ok()) {
+        tracing::warn!(bucket = order.bucket, %refusal, "a restore has left its hold, which ends by itself");
     }
     result
 }
 
 impl Begun {
+    fn of(order: &Order) -> Self {
+        let Order { bucket, prefix, backup, words, at, at_nanos, index: chosen, .. } = order.clone();
+        Self {
+            bucket,
+            prefix,
+            backup,
+            words,
+            at,
+            at_nanos,
+            era: None,
+            index: None,
+            chosen,
+            record: String::new(),
+        }
+    }
+
     fn time(&self) -> Duration {
         time_of(self.at, self.at_nanos)
     }
 }
 
 impl Restore<'_> {
-    fn run(&mut self) -> Result<(), Stop> {
+    fn run(&self) -> Result<(), Stop> {
         let earlier = self.earlier()?;
         let is_resumed = earlier.is_some();
-        let Wanted { state, live, begun } = self.wanted(earlier)?;
-        let is_in_place = self.order.target() == self.order.bucket;
-        let beside = live.as_ref().filter(|_| !is_in_place && self.source == self.target.id());
-        let beside =
-            BTreeSet::from_iter(beside.iter().flat_map(|live| &live.versions).map(|(version, _)| version.id));
-        let present = match live.filter(|_| is_in_place) {
+        self.is_open.set(is_resumed);
+        let mut begun = earlier.unwrap_or_else(|| Begun::of(self.order));
+        let mut wanted = self.wanted(&mut begun)?;
+        let seen = wanted.ceiling;
+        let present = match wanted.live.take().filter(|_| self.is_in_place()) {
             Some(live) => live,
-            None => gather::live(self.engine, self.target.id(), self.order.target(), &self.order.prefix)?,
+            None => Manifest::new(self.engine, self.target.id(), self.order.target(), &self.order.prefix)
+                .live()?,
         };
-        let record = record_of(self.order.target());
-        let mut present =
-            BTreeMap::from_iter(present.versions.iter().map(|(version, _)| (&*version.path, version)));
-        let creates_bucket = present.remove(&*record).is_none();
-        if !is_in_place && !is_resumed && !present.is_empty() {
-            let why = format!("the bucket {} has such keys already; choose a new name", self.order.target());
-            return Err(Stop(Phase::Failed, why));
+        let keeps_versions = present.horizon.is_some();
+        if !keeps_versions && begun.backup.is_some() {
+            self.trashes.take()?;
         }
-        let PastState { versions, places, gap, .. } = state;
-        let supply = |version: &BucketVersion| match places.get(&version.root) {
-            _ if beside.contains(&version.id) => Supply::Beside,
-            Some(places) if places.is_empty() => Supply::Lacking,
-            Some(_) | None => Supply::Readable,
-        };
-        let is_whole = gap.is_none() && !self.order.is_incomplete;
-        let wanted = self.in_target(versions);
-        self.check_keys(&wanted, &present, gap.is_some())?;
-        let plan = Plan::new(wanted, &present, is_whole, supply);
+        let record = record_of(self.order.target());
+        let creates_bucket = present.versions.iter().all(|(version, _)| version.path != record);
+        let mut plan = self.plan(&mut wanted, &present, is_resumed)?;
         drop(present);
+        let Wanted { state, places, kept, .. } = wanted;
+        let sources = begun.backup.is_none().then(|| Sources {
+            manifest: self.source,
+            hold: &self.hold,
+            places,
+            oldest: plan
+                .sources()
+                .filter(|one| one.path.starts_with(VERSIONS_PREFIX))
+                .map(|one| one.id)
+                .min(),
+            kept: RefCell::new(kept),
+            seen: Cell::new(seen),
+        });
+        let silent = match &sources {
+            Some(sources) if sources.places.is_none() => self.leave_out_absent(&mut plan, sources)?,
+            Some(_) | None => self.trashes.silence(),
+        };
         self.job.note(|progress| {
             progress.at = begun.at;
             progress.at_nanos = begun.at_nanos;
-            progress.index = begun.index;
+            progress.index = begun.index.map(|_| state.index);
             progress.is_resumed = is_resumed;
             progress.creates_bucket = creates_bucket;
         });
-        let can_be_undone = self.show(&plan, gap)?;
-        if let Some(step) = plan.loses_source(&places).filter(|_| is_in_place && !can_be_undone) {
-            let why = format!(
-                "only keys that the restore would remove have the content of {}, and no trash keeps them; use `--as`",
-                key_of(self.order.target(), &step.path)
-            );
-            return Err(Stop(Phase::Lacking, why));
-        }
+        self.show(&plan, state.gap, &silent)?;
+        self.check_room(&plan, sources.as_ref(), keeps_versions)?;
         self.job.confirm()?;
         // A restore without changes still ends an unfinished one.
         if plan.steps.is_empty() && !creates_bucket && find(&self.target, &self.path())?.is_none() {
             return Ok(());
         }
-        self.carry_out(&plan, places, begun)
+        sources.as_ref().map_or(Ok(()), Sources::renew)?;
+        self.carry_out(&plan, sources.as_ref(), begun)
     }
 
     /// Returns the restore that this one continues: one of the same keys and the same time.
@@ -165,7 +188,9 @@ impl Restore<'_> {
                 && Some(&begun.record) == record.as_ref()
         });
         match begun {
-            Some(begun) if (begun.time(), &begun.backup) == (self.order.time(), backup) => Ok(Some(begun)),
+            Some(begun) if (begun.time(), &begun.backup) == (self.order.time(), backup) => {
+                Ok(Some(begun).filter(|begun| begun.chosen == self.order.index))
+            }
             // Words such as `2h` mean another time now, and the newest backup may have the half-restored bucket. Only
             // the operator knows which of the two is wanted.
             Some(begun) if begun.words == *words && (backup.is_some() || !words.is_empty()) => {
@@ -183,61 +208,92 @@ impl Restore<'_> {
         }
     }
 
-    fn wanted(&self, earlier: Option<Begun>) -> Result<Wanted, Stop> {
-        let Order { bucket, prefix, backup, words, at, at_nanos, partial, .. } = self.order.clone();
-        let fresh = Begun {
-            bucket,
-            prefix,
-            backup,
-            words,
-            at,
-            at_nanos,
-            era: None,
-            index: None,
-            record: String::new(),
-        };
-        let mut begun = earlier.unwrap_or(fresh);
+    /// Returns the keys that the target is to get, and notes their place in the log.
+    fn wanted(&self, begun: &mut Begun) -> Result<Wanted, Stop> {
         if begun.backup.is_some() {
-            let versions = self.job.take_keys()?.into_iter().map(|key| (key.path.clone(), key)).collect();
-            return Ok(Wanted { state: PastState { versions, ..PastState::default() }, live: None, begun });
+            return Ok(Wanted::of_backup(self.job.take_keys()?));
         }
-        let present = since_epoch();
-        if begun.time() > present {
-            let why = format!("that time has not come yet on node {}", self.engine.config().node);
+        let present = self.engine.agreed_time().wait().map_err(unavailable)?;
+        let present = present.map_or_else(|| Nanos::from(since_epoch()).0, |agreed| agreed.0);
+        let time = Nanos::from(begun.time()).0;
+        let head = self.hold.take()?;
+        // The time of the log does not follow a fall of the clocks at once.
+        let logged = head.clock.as_ref().filter(|_| head.horizon.is_some()).map_or(0, |clock| clock.now);
+        if time > present.max(logged) {
+            return Err(Stop(Phase::Failed, "that time has not come yet in the cluster".to_owned()));
+        }
+        let era = head.clock.as_ref().map(|clock| clock.era.time);
+        let when = When {
+            time,
+            present,
+            chosen: begun.chosen,
+            ceiling: begun.index.filter(|_| begun.era == era).unwrap_or(u64::MAX),
+        };
+        let mut wanted = Wanted::at(self.source, &head, &self.hold, &self.trashes, when)?;
+        if wanted.state.gap.is_some() && head.horizon.is_some() {
+            wanted.state.gap = self.by_the_list(time)?.or(wanted.state.gap);
+        }
+        let later = wanted.later.count(&format!("{}/{}", begun.bucket, begun.prefix));
+        self.job.note(|progress| progress.later_in_second = later);
+        wanted.check(&begun.bucket, self.order.partial)?;
+        begun.era = era;
+        begun.index = wanted.state.gap.is_none().then_some(wanted.ceiling);
+        Ok(wanted)
+    }
+
+    /// Returns the reason why a time has no state, if the list of the buckets shows a later one.
+    fn by_the_list(&self, time: u64) -> Result<Option<String>, Refusal> {
+        let nodes = self.trashes.answering(members::all(self.engine)?);
+        let since = list::restorable_since(self.engine, &nodes, &self.order.bucket).map(Nanos::from_secs);
+        let why = since.filter(|since| since.0 > time).map(|since| before(since.0));
+        Ok(why.map(|why| [vec![why], self.trashes.silence()].concat().join("; ")))
+    }
+
+    /// Plans the way from the present keys of the target to the wanted ones, and takes those.
+    fn plan(&self, wanted: &mut Wanted, present: &LivePage, is_resumed: bool) -> Result<Plan, Stop> {
+        let mut present =
+            BTreeMap::from_iter(present.versions.iter().map(|(version, _)| (&*version.path, version)));
+        present.remove(&*record_of(self.order.target()));
+        if !self.is_in_place() && !is_resumed && !present.is_empty() {
+            let why = format!("the bucket {} has such keys already; choose a new name", self.order.target());
             return Err(Stop(Phase::Failed, why));
         }
-        let mut evidence =
-            gather::evidence(self.engine, &self.nodes, self.source, &begun.bucket, &begun.prefix)?;
-        evidence.silent.extend(self.silent.iter().cloned());
-        let ceiling = begun.index.filter(|_| begun.era == evidence.era()).unwrap_or(evidence.live.index);
-        let time = Nanos::from(begun.time()).0;
-        let state = evidence.state_at(time, Nanos::from(present).0, ceiling);
-        let later = evidence.written_later_in_second(time, &format!("{}/{}", begun.bucket, begun.prefix));
-        self.job.note(|progress| progress.later_in_second = later);
-        match &state.gap {
-            Some(gap) if !partial => {
-                return Err(Stop(
-                    Phase::Lacking,
-                    format!("{gap}; choose another time, a backup, or `--partial`"),
-                ));
+        let keys = self.in_target(std::mem::take(&mut wanted.state.versions));
+        let has_gap = wanted.state.gap.is_some();
+        self.check_keys(&keys, &present, has_gap)?;
+        let shares_shard = self.order.backup.is_none() && self.source.shard == self.target.id();
+        let supply = |version: &BucketVersion| {
+            let places = wanted.places.as_ref().and_then(|places| places.get(&version.root));
+            if shares_shard && !wanted.noted.contains(&version.id) {
+                Supply::Beside
+            } else if places.is_some_and(Vec::is_empty) {
+                Supply::Lacking
+            } else {
+                Supply::Readable
             }
-            None if !state.versions.contains_key(&record_of(&begun.bucket)) => {
-                return Err(Stop(
-                    Phase::Failed,
-                    format!("there was no bucket {} at that time", begun.bucket),
-                ));
+        };
+        Ok(Plan::new(keys, &present, !has_gap && !self.order.is_incomplete, supply))
+    }
+
+    /// Takes the changes out of a plan whose versions no holder has. Returns the reasons why holders are silent.
+    fn leave_out_absent(&self, plan: &mut Plan, sources: &Sources<'_>) -> Result<Vec<String>, Stop> {
+        let mut ids = Vec::from_iter(plan.sources().filter(|one| one.bytes > 0).map(|one| one.id));
+        let mut shrunk_at = Instant::now();
+        loop {
+            let before = ids.len();
+            let (absent, silent) = self.source.absent(ids)?;
+            if absent.len() < before {
+                shrunk_at = Instant::now();
             }
-            Some(_) if state.versions.is_empty() => {
-                return Err(Stop(
-                    Phase::Lacking,
-                    format!("no node knows of a bucket {} at that time", begun.bucket),
-                ));
+            if absent.is_empty() || shrunk_at.elapsed() > LANDING_TIME {
+                plan.leave_out(&absent);
+                return Ok(silent);
             }
-            Some(_) | None => {}
+            ids = Vec::from_iter(absent);
+            thread::sleep(LANDING_INTERVAL);
+            self.job.proceed()?;
+            sources.renew_if_due()?;
         }
-        begun.era = evidence.era();
-        begun.index = state.gap.is_none().then_some(state.index);
-        Ok(Wanted { state, live: Some(evidence.live), begun })
     }
 
     /// Returns the keys among some versions, by their paths in the target.
@@ -270,9 +326,9 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Puts a plan into the progress, and fails if it lacks a content or room. Returns whether it can be undone.
-    fn show(&self, plan: &Plan, gap: Option<String>) -> Result<bool, Stop> {
-        let silent = String::from_iter(self.silent.iter().map(|why| format!("; {why}")));
+    /// Puts a plan into the progress, and fails if it lacks a content.
+    fn show(&self, plan: &Plan, gap: Option<String>, silent: &[String]) -> Result<(), Stop> {
+        let silent = String::from_iter(silent.iter().map(|why| format!("; {why}")));
         self.job.note(|progress| {
             for step in &plan.steps {
                 match (&step.wanted, step.present) {
@@ -287,33 +343,58 @@ impl Restore<'_> {
                 progress.fail("", format!("keys may be missing, and none is deleted: {gap}"))
             });
             for path in &plan.lacking {
-                progress.fail(key_of(self.order.target(), path), "no trash has the content");
+                progress.fail(key_of(self.order.target(), path), "no node has the content");
             }
         });
         if !plan.lacking.is_empty() && !self.order.partial {
             let why = format!(
-                "no trash has the content of {} of the keys{silent}; choose a later time, a backup, or `--partial`",
+                "no node has the content of {} of the keys{silent}; choose a later time, a backup, or `--partial`",
                 plan.lacking.len()
             );
             return Err(Stop(Phase::Lacking, why));
         }
-        let mut holders = members::holders(self.engine, self.target.id())?;
-        let count = holders.len();
-        holders.retain(|node| self.nodes.contains(node));
-        let question = Question::Room { shard: self.target.id().0, bucket: self.order.target().to_owned() };
-        let told = ask_each::<Option<BucketRoom>>(self.engine, &holders, &question);
-        let rooms = Vec::from_iter(told.into_iter().filter_map(|(node, room)| Some((node, room.ok()??))));
-        let can_be_undone = plan.check_room(count, &rooms).map_err(|why| Stop(Phase::Full, why))?;
-        self.job.note(|progress| progress.can_be_undone = can_be_undone);
-        Ok(can_be_undone)
+        Ok(())
     }
 
-    fn carry_out(
-        &mut self,
+    /// Fails if the holders lack room for the bytes that a plan moves. Notes whether the restore can be undone.
+    fn check_room(
+        &self,
         plan: &Plan,
-        places: BTreeMap<String, Vec<Place>>,
-        mut begun: Begun,
+        sources: Option<&Sources<'_>>,
+        keeps_versions: bool,
     ) -> Result<(), Stop> {
+        let bucket = self.order.target();
+        let mut holders = 0;
+        let mut rooms = Vec::new();
+        if !keeps_versions || plan.written() != [0, 0] {
+            let all = members::holders(self.engine, self.target.id())?;
+            holders = all.len();
+            let question = Question::Room { shard: self.target.id().0, bucket: bucket.to_owned() };
+            let told = ask_each::<Option<BucketRoom>>(self.engine, &self.trashes.answering(all), &question);
+            rooms.extend(told.into_iter().filter_map(|(node, room)| Some((node, room.ok()??))));
+        }
+        let full = |why| Stop(Phase::Full, why);
+        plan.check_room(holders, &rooms).map_err(full)?;
+        let (can_be_undone, needs_room) = match self.keep_seconds()? {
+            _ if !keeps_versions => (check_undoing(plan, holders, &rooms).map_err(full)?, false),
+            Some(seconds) => (seconds > 0, false),
+            None => (self.engine.admin().trash_status().wait().map_err(unavailable)?.keep_seconds > 0, true),
+        };
+        self.job.note(|progress| {
+            progress.can_be_undone = can_be_undone;
+            progress.undoing_needs_room = can_be_undone && needs_room;
+        });
+        let places = sources.and_then(|sources| sources.places.as_ref());
+        let endangered = places.filter(|_| self.is_in_place() && !can_be_undone);
+        let Some(step) = endangered.and_then(|places| loses_source(plan, places)) else { return Ok(()) };
+        let why = format!(
+            "only keys that the restore would remove have the content of {}, and no trash keeps them; use `--as`",
+            key_of(bucket, &step.path)
+        );
+        Err(Stop(Phase::Lacking, why))
+    }
+
+    fn carry_out(&self, plan: &Plan, sources: Option<&Sources<'_>>, mut begun: Begun) -> Result<(), Stop> {
         let shard = self.target.clone();
         let bucket = self.order.target();
         make(self.engine, &shard, bucket)?;
@@ -321,6 +402,7 @@ impl Restore<'_> {
         let record = find(&shard, &record_of(bucket))?.ok_or_else(gone)?.id;
         begun.record = record.to_string();
         let content = serde_json::to_vec(&begun).expect("plain values serialise");
+        self.is_open.set(true);
         commit(&shard, || Batch::new().using_reserve().put(self.path(), content.clone()))
             .map_err(stop_for)?;
         tracing::info!(
@@ -330,17 +412,12 @@ impl Restore<'_> {
             changes = plan.steps.len(),
             "a restore begins"
         );
-        let places = begun.backup.is_none().then_some((self.source, places));
-        let contents = Contents::new(self.engine, self.job, places);
+        let contents = Contents::new(self.engine, self.job, sources);
         // A bucket that is deleted meanwhile gets no further key, even if it is made again.
         let mut writer = Writer::new(shard.clone(), Some(Condition::segment(record_of(bucket), record)));
-        let mut held_at = Instant::now();
         let mut rest = &plan.steps[..];
         while !rest.is_empty() {
-            if held_at.elapsed() > HOLD_AGAIN {
-                self.hold(HOLD_SECONDS);
-                held_at = Instant::now();
-            }
+            self.trashes.renew_if_due()?;
             rest = write_batch(&mut writer, &contents, rest)?;
         }
         let failed = self.job.note(|progress| progress.failed);
@@ -352,20 +429,27 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Lets every trash keep the versions of the source for some seconds from now on.
-    fn hold(&mut self, seconds: u64) {
-        let bucket = self.order.bucket.clone();
-        let target = self.order.target().to_owned();
-        // A restore from a backup reads nothing from the trash.
-        let since = if self.order.backup.is_some() { u64::MAX } else { self.order.at };
-        let since = since.saturating_mul(Nanos::SECOND.0);
-        let question = Question::Hold { shard: self.source.0, bucket, target, since, seconds };
-        for (node, answer) in ask_each::<()>(self.engine, &self.nodes.clone(), &question) {
-            if let Err(refusal) = answer {
-                self.nodes.retain(|one| *one != node);
-                self.silent.push(refusal.to_string());
-            }
+    /// Ends the holds. An interrupted restore keeps its sources, so that it can be resumed.
+    fn release(&self, has_ended: bool) -> Result<(), Refusal> {
+        if has_ended || !self.is_open.get() {
+            self.hold.release()?;
         }
+        // A trash has one hold for all restores into a target.
+        if self.trashes.are_taken() && find(&self.target, &self.path())?.is_none() {
+            self.trashes.release()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the time for which the target keeps its versions, if it has one of its own.
+    fn keep_seconds(&self) -> Result<Option<u64>, Refusal> {
+        let settings = find(&self.target, &format!("{BUCKET_SETTINGS}{}", self.order.target()))?;
+        let mut labels = settings.into_iter().flat_map(|settings| settings.labels);
+        Ok(labels.find(|(name, _)| name == KEEP_LABEL).and_then(|(_, value)| value.parse().ok()))
+    }
+
+    fn is_in_place(&self) -> bool {
+        self.order.target() == self.order.bucket
     }
 
     fn path(&self) -> String {

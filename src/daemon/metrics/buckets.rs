@@ -1,4 +1,4 @@
-//! Metrics of the buckets in this node's shards, and of their parts of its trash.
+//! Metrics of the buckets in this node's shards, and of their pasts.
 
 use super::family::{Family, Read, gauge};
 
@@ -30,17 +30,17 @@ pub(super) const FAMILIES: &[Family] = &[
     ),
     gauge(
         "ringway_bucket_trash_files",
-        "Versions of a bucket in this node's trash.",
+        "Deleted and replaced versions that a bucket keeps.",
         Read::Bucket(|row| Some(row.trash_files)),
     ),
     gauge(
         "ringway_bucket_trash_bytes",
-        "Space of those versions.",
+        "Space that is charged for those versions.",
         Read::Bucket(|row| Some(row.trash_bytes)),
     ),
     gauge(
         "ringway_bucket_restorable_timestamp_seconds",
-        "Earliest time to which this node's trash alone restores a bucket, in seconds since 1970.",
+        "Earliest time to which a bucket can be restored, in seconds since 1970.",
         Read::Bucket(|row| row.restorable_since),
     ),
 ];

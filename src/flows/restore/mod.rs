@@ -3,8 +3,8 @@
 //! - `writer` is the only way in. It commits changes in batches, each under the condition that its path is unchanged.
 //!   `content` verifies the bytes for it, and streams large ones to the holders. `buckets` keeps a restored object from
 //!   contradicting a bucket that exists, or one that was deleted.
-//! - `migrate` derives the state of a bucket at one place of its log, and `plan` the changes that lead there. Both are
-//!   pure.
+//! - `past` derives the state of a bucket at one place of its log, and `plan` the changes that lead there. Both are
+//!   pure. `migrate` has the past from before the manifest has kept versions.
 //! - A transfer carries the objects of a backup to a node that may write their shard. `send` cuts them into the
 //!   requests of `messages`, `route` passes these on to that node, and `receive` feeds the writer there.
 //!
@@ -17,6 +17,8 @@ mod messages;
 #[cfg(feature = "server")]
 pub(crate) mod migrate;
 #[cfg(feature = "server")]
+pub(crate) mod past;
+#[cfg(feature = "server")]
 pub(crate) mod plan;
 #[cfg(feature = "backup")]
 mod receive;
@@ -24,6 +26,8 @@ mod receive;
 mod route;
 #[cfg(feature = "backup")]
 mod send;
+#[cfg(all(test, feature = "server"))]
+mod tests;
 mod writer;
 
 pub(crate) use content::{Incoming, LoadError, Payload};

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
 
-use super::migrate::Place;
 use super::writer::{Step, is_same};
 use crate::base::ids::NodeId;
-use crate::shard::types::buckets::{BucketRoom, BucketVersion};
+use crate::shard::types::buckets::{BucketRoom, BucketVersion, VersionId};
 
 /// Space that a file takes at least.
 const BLOCK_BYTES: u64 = 4096;
@@ -20,9 +19,8 @@ pub(crate) struct Plan {
     pub(crate) unchanged: u64,
     /// Paths of the target whose content nobody has. They stay as they are.
     pub(crate) lacking: Vec<String>,
-    /// Bytes and files that the changes write, and those that they move to the trash.
-    written: [u64; 2],
-    displaced: [u64; 2],
+    /// Bytes and files that the changes replace or delete.
+    pub(super) displaced: [u64; 2],
 }
 
 /// Source of a wanted version's content.
@@ -30,7 +28,7 @@ pub(crate) struct Plan {
 pub(crate) enum Supply {
     Lacking,
     Readable,
-    /// The target's shard has the version itself.
+    /// The target's shard has the version itself, as a key or as a kept version.
     Beside,
 }
 
@@ -57,7 +55,10 @@ impl Plan {
         }
         for (path, version) in wanted {
             let now = present.get(&*path);
-            let supply = if version.bytes == 0 { Supply::Readable } else { supply(&version) };
+            let supply = match supply(&version) {
+                Supply::Lacking if version.bytes == 0 => Supply::Readable,
+                known @ (Supply::Lacking | Supply::Readable | Supply::Beside) => known,
+            };
             if now.is_some_and(|now| is_same(&now.root, &now.labels, &version)) {
                 plan.unchanged += 1;
             } else if supply == Supply::Lacking {
@@ -65,7 +66,6 @@ impl Plan {
             } else {
                 let is_copy = supply == Supply::Beside;
                 now.into_iter().for_each(|now| count(&mut plan.displaced, now.bytes));
-                count(&mut plan.written, if is_copy { 0 } else { version.bytes });
                 plan.steps.push(Step {
                     path,
                     present: now.map(|now| now.id),
@@ -78,54 +78,54 @@ impl Plan {
         plan
     }
 
-    /// Returns a change whose content is only in versions that other changes remove.
-    pub(crate) fn loses_source(&self, places: &BTreeMap<String, Vec<Place>>) -> Option<&Step> {
-        let removed = BTreeSet::from_iter(self.steps.iter().filter_map(|step| step.present));
-        self.steps.iter().find(|step| {
-            let goes = |place: &Place| match place {
-                Place::Live(id) => removed.contains(id) && step.present != Some(*id),
-                Place::Trash(..) => false,
-            };
-            let read = step.wanted.as_ref().filter(|version| version.bytes > 0);
-            read.and_then(|version| places.get(&version.root)).is_some_and(|places| places.iter().all(goes))
-        })
+    /// Takes the changes out whose contents nobody has.
+    pub(crate) fn leave_out(&mut self, absent: &BTreeSet<VersionId>) {
+        let is_absent = |step: &mut Step| step.wanted.as_ref().is_some_and(|one| absent.contains(&one.id));
+        self.lacking.extend(self.steps.extract_if(.., is_absent).map(|step| step.path));
     }
 
-    /// Returns whether the trash would keep what the changes replace, on some holder that has told its room.
+    /// Returns the versions whose contents the changes need.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = &BucketVersion> {
+        self.steps.iter().filter_map(|step| step.wanted.as_ref())
+    }
+
+    /// Returns the bytes and files that the changes write. A copy writes none.
+    pub(crate) fn written(&self) -> [u64; 2] {
+        let mut written = [0; 2];
+        self.steps.iter().filter_map(Step::content).for_each(|version| count(&mut written, version.bytes));
+        written
+    }
+
+    /// Checks the room that some of so many holders have told.
     ///
     /// # Errors
-    /// A majority of so many holders lacks the room for the changes, or has a trash that could not undo them.
-    pub(crate) fn check_room(&self, holders: usize, rooms: &[(NodeId, BucketRoom)]) -> Result<bool, String> {
-        let holds = |room: [u64; 2], need: [u64; 2]| room[0] >= need[0] && room[1] >= need[1];
-        let spoils = |failing: &[&(NodeId, BucketRoom)]| 2 * failing.len() >= holders && !failing.is_empty();
-        let names = |failing: &[&(NodeId, BucketRoom)]| {
-            Vec::from_iter(failing.iter().map(|(node, _)| node.to_string())).join(", ")
+    /// A majority lacks the room for the contents that the changes write.
+    pub(crate) fn check_room(&self, holders: usize, rooms: &[(NodeId, BucketRoom)]) -> Result<(), String> {
+        let written = self.written();
+        let Some(full) = without_majority(holders, rooms, |room| !holds(room.free, written)) else {
+            return Ok(());
         };
-        let size = |amount: [u64; 2]| format!("{} in {} files", HumanBytes(amount[0]), amount[1]);
-        let full = Vec::from_iter(rooms.iter().filter(|(_, room)| !holds(room.free, self.written)));
-        if spoils(&full) {
-            return Err(format!(
-                "the restore writes {}, and node {} has no room for that",
-                size(self.written),
-                names(&full)
-            ));
-        }
-        let drops = |room: &BucketRoom| {
-            let keeps = |limit| holds(limit, self.displaced) && holds(room.beside_undoing, self.written);
-            self.displaced[1] > 0 && room.for_undoing.is_some_and(|limit| !keeps(limit))
-        };
-        let dropping = Vec::from_iter(rooms.iter().filter(|(_, room)| drops(room)));
-        if spoils(&dropping) {
-            return Err(format!(
-                "the restore could not be undone: it replaces {}, and the trash of node {} has no room for that; \
-                 give the bucket a time with `--keep` of `ringway bucket set`, raise the limits under [trash], or \
-                 use `--as`",
-                size(self.displaced),
-                names(&dropping)
-            ));
-        }
-        Ok(rooms.iter().any(|(_, room)| room.for_undoing.is_some() && !drops(room)))
+        Err(format!("the restore writes {}, and node {full} has no room for that", size(written)))
     }
+}
+
+/// Returns the names of the nodes whose rooms fail, if the other holders are no majority.
+pub(super) fn without_majority(
+    holders: usize,
+    rooms: &[(NodeId, BucketRoom)],
+    fails: impl Fn(&BucketRoom) -> bool,
+) -> Option<String> {
+    let failing =
+        Vec::from_iter(rooms.iter().filter(|(_, room)| fails(room)).map(|(node, _)| node.to_string()));
+    (2 * failing.len() >= holders && !failing.is_empty()).then(|| failing.join(", "))
+}
+
+pub(super) fn holds(room: [u64; 2], need: [u64; 2]) -> bool {
+    room[0] >= need[0] && room[1] >= need[1]
+}
+
+pub(super) fn size(amount: [u64; 2]) -> String {
+    format!("{} in {} files", HumanBytes(amount[0]), amount[1])
 }
 
 fn count(amount: &mut [u64; 2], bytes: u64) {

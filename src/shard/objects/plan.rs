@@ -14,7 +14,7 @@ use crate::shard::types::condition::Condition;
 use crate::state::growing_rules::is_log_file;
 use crate::state::manifest::{
     Entry, InlineFile, NO_ORIGIN, Operation, PUTS_FOLDER, RENAME_REASON, Reason, Refusal, Registration,
-    State, UploadPath, check_labels,
+    State, UploadPath, VERSIONS_PREFIX, check_labels,
 };
 use crate::store::records::{Change, NewSegment};
 use crate::store::segment::CUTS_FOLDER;
@@ -187,7 +187,8 @@ impl Plan {
 pub(super) fn check_batch(batch: &Batch) -> Result<(), ChangeError> {
     batch.check_length(0)?;
     for (ordinal, step) in (0..).zip(&batch.steps) {
-        let is_restored = batch.is_of_restore && matches!(step, Step::Copy { .. });
+        let is_restored = batch.is_of_restore
+            && matches!(step, Step::Copy { from, .. } if from.starts_with(VERSIONS_PREFIX));
         for path in step.source().filter(|_| !is_restored).into_iter().chain([step.path()]) {
             check_path(path)?;
             if batch.is_of_upload && UploadPath::parse(path).is_some() {

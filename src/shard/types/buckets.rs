@@ -1,6 +1,9 @@
 //! Plain values about the buckets of one node, and their past. The program joins those of all members.
 
-use crate::base::buckets::{Life, LogClock, NotedRange};
+use crate::base::buckets::{Life, LogClock, NotedRange, Stamp};
+
+/// Log index and ordinal of a segment.
+pub type VersionId = (u64, u32);
 
 /// Version of a key, or of a bucket's record.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,6 +34,46 @@ pub struct LivePage {
     pub index: u64,
     /// Time of the log. `None` until an entry has brought one.
     pub clock: Option<LogClock>,
+    /// Horizon of the bucket. `None` until the shard keeps versions in its manifest.
+    pub horizon: Option<Horizon>,
+}
+
+/// Beginning of the past that a manifest has of one bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Horizon {
+    /// Earliest entry after which the manifest gives the exact state.
+    pub earliest: Stamp,
+    /// Whether the manifest has every version that has gone since it keeps any. The trashes have the time before.
+    pub is_first: bool,
+}
+
+/// Version that has left a bucket, and that the manifest keeps.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct KeptVersion {
+    /// Object that has the content and the labels now. Its id has the index of the removal.
+    pub version: BucketVersion,
+    /// Path that the version had.
+    pub key: String,
+    /// Id that the version had.
+    pub born: VersionId,
+    /// Time of the log at the version's entry.
+    pub born_at: u64,
+    /// Time of the log at the removal.
+    pub removed_at: u64,
+}
+
+/// Page of the versions that a manifest keeps of one bucket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct KeptPage {
+    /// Versions in the order of their removals. A page may have none.
+    pub versions: Vec<KeptVersion>,
+    /// Id after which further versions follow.
+    pub next: Option<VersionId>,
+    /// Horizon of the bucket.
+    pub horizon: Horizon,
 }
 
 /// Page of the removed versions that a node's trash knows.
@@ -85,6 +128,9 @@ pub struct ShardBuckets {
     pub era: Option<u64>,
     /// Buckets that the manifest has.
     pub live: Vec<LiveBucket>,
+    /// Past of each of these buckets, and of the deleted ones that have versions, once the manifest keeps any.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub pasts: Vec<KeptPast>,
     /// Era of the ranges in the trash.
     pub noted_era: u64,
     /// Ranges of the buckets that `trashed` lacks.
@@ -117,6 +163,26 @@ pub struct LiveBucket {
     pub upload_bytes: u64,
     /// Number of its rules of expiry that are enabled.
     pub expiry_rules: u64,
+}
+
+/// Past that a manifest has of one bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct KeptPast {
+    /// Name of the bucket, which may be deleted.
+    pub name: String,
+    /// Number of kept versions.
+    pub versions: u64,
+    /// Bytes that are charged for them.
+    pub bytes: u64,
+    /// Seconds for which the versions stay, if the bucket has a time of its own.
+    pub keep_seconds: Option<u64>,
+    /// Horizon of the bucket.
+    pub horizon: Horizon,
+    /// Earliest time, from the horizon on, at which the bucket existed.
+    pub since: u64,
+    /// Time at which its oldest known record was made.
+    pub created: u64,
 }
 
 /// Part of a node's trash that belongs to one bucket.

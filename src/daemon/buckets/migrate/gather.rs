@@ -1,42 +1,22 @@
-//! Asks the members for the versions that a bucket has, and for the notes of those that it had.
+//! Asks the members for the notes of the versions that a bucket had.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::buckets::{NotedRange, bucket_of, reach};
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::daemon::buckets::list::ask_for_figures;
+use crate::daemon::buckets::manifest::Manifest;
 use crate::daemon::buckets::members::{self, Question, ask, ask_each};
 use crate::daemon::http::{Refusal, unavailable};
 use crate::flows::restore::migrate::{Evidence, NodeNotes};
 use crate::flows::undelete::{TrashSelection, TrashSource};
 use crate::handles::engine::Engine;
-use crate::s3::record_of;
 use crate::shard::types::buckets::{LivePage, NotePage};
 use crate::store::segment::TrashCause;
 
-/// Returns the record of a bucket, and its keys with a prefix, from the first holder that answers.
-///
-/// The pages are of different moments. A version that goes meanwhile has a note by the index of the result.
-pub(crate) fn live(engine: &Engine, shard: ShardId, bucket: &str, prefix: &str) -> Result<LivePage, Refusal> {
-    let mut refusal = unavailable(format!("no node has shard {shard}"));
-    for node in members::holders(engine, shard)? {
-        match live_at(engine, node, shard, bucket, prefix) {
-            Ok(live) => return Ok(live),
-            Err(refused) => refusal = refused.context(format!("shard {shard}")),
-        }
-    }
-    Err(refusal)
-}
-
 /// Returns all that these members know of the past of a bucket's keys with a prefix.
-pub(crate) fn evidence(
-    engine: &Engine,
-    nodes: &[NodeId],
-    shard: ShardId,
-    bucket: &str,
-    prefix: &str,
-) -> Result<Evidence, Refusal> {
-    let live = live(engine, shard, bucket, prefix)?;
+pub(super) fn evidence(source: &Manifest<'_>, nodes: &[NodeId], live: LivePage) -> Evidence {
+    let Manifest { engine, shard, bucket, prefix, .. } = *source;
     let question = |after| Question::Notes {
         shard: shard.0,
         bucket: bucket.to_owned(),
@@ -60,7 +40,7 @@ pub(crate) fn evidence(
             page = ask(engine, node, &question(Some(next)));
         }
     }
-    Ok(evidence)
+    evidence
 }
 
 /// Returns the selected keys of buckets whose last deletion precedes a gap in the notes of all members. They may have
@@ -97,29 +77,4 @@ pub(crate) fn maybe_not_last(
     }
     last_deletions.retain(|_, at| *at < whole_since.time / Nanos::SECOND.0);
     Ok(last_deletions.into_keys().collect())
-}
-
-fn live_at(
-    engine: &Engine,
-    node: NodeId,
-    shard: ShardId,
-    bucket: &str,
-    prefix: &str,
-) -> Result<LivePage, Refusal> {
-    let page = |prefix: &str, from: String| {
-        ask::<LivePage>(engine, node, &Question::Live { shard: shard.0, prefix: prefix.to_owned(), from })
-    };
-    let record = record_of(bucket);
-    let mut all = page(&record, record.clone())?;
-    all.versions.retain(|(version, _)| version.path == record);
-    let keys = format!("{bucket}/{prefix}");
-    let mut from = keys.clone();
-    loop {
-        let LivePage { versions, has_more, index, clock } = page(&keys, from)?;
-        from = versions.last().map(|(last, _)| format!("{}\0", last.path)).unwrap_or_default();
-        all.versions.extend(versions);
-        if !has_more {
-            return Ok(LivePage { versions: all.versions, has_more, index, clock });
-        }
-    }
 }

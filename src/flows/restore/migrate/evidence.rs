@@ -3,13 +3,12 @@
 //! A version was in that state if its entry precedes the place, and its removal does not. The manifest has the versions
 //! that are still there, and the notes have the others. The state is exact if the notes have no gap since that place.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use humantime::format_rfc3339_seconds;
+use std::collections::BTreeMap;
 
 use crate::base::buckets::{Doubt, Life, Moment, NotedRange, Stamp, reach};
 use crate::base::ids::{Nanos, NodeId};
-use crate::shard::types::buckets::{BucketNote, BucketVersion, LivePage};
+use crate::flows::restore::past::{PastState, second_text};
+use crate::shard::types::buckets::{BucketNote, BucketVersion, LivePage, VersionId};
 
 /// Most places that are tried for one content. Many keys may share it.
 const PLACES_MAX: usize = 16;
@@ -17,13 +16,10 @@ const PLACES_MAX: usize = 16;
 /// Lead over this node's clock from which the time of an entry is known to be wrong.
 const LEAD_MAX: u64 = 60 * Nanos::SECOND.0;
 
-/// Log index and ordinal of a segment.
-pub(crate) type Id = (u64, u32);
-
 /// Versions and notes of a bucket's keys, as the members have told them.
 pub(crate) struct Evidence {
     pub(crate) live: LivePage,
-    removed: BTreeMap<(Id, String), Removed>,
+    removed: BTreeMap<(VersionId, String), Removed>,
     /// Ranges of each member that has told all of its notes.
     pub(crate) noted: Vec<NodeNotes>,
     /// Reasons why the other members have not.
@@ -46,22 +42,12 @@ struct Removed {
 /// Place from which a content can be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Place {
-    Live(Id),
-    Trash(NodeId, Id),
+    Live(VersionId),
+    Trash(NodeId, VersionId),
 }
 
-/// State of a bucket at one place of its log.
-#[derive(Default)]
-pub(crate) struct PastState {
-    /// Record and keys, by their paths.
-    pub(crate) versions: BTreeMap<String, BucketVersion>,
-    /// Places of each content, by its root.
-    pub(crate) places: BTreeMap<String, Vec<Place>>,
-    /// Last entry of the state that is known to have changed these versions.
-    pub(crate) index: u64,
-    /// Reason why versions may be missing.
-    pub(crate) gap: Option<String>,
-}
+/// Places of each content, by its root.
+pub(crate) type Places = BTreeMap<String, Vec<Place>>;
 
 impl NodeNotes {
     /// Keeps the parts that later ranges of the member have too. It may have forgotten a note between two pages.
@@ -139,34 +125,30 @@ impl Evidence {
                 state.versions.insert(version.path.clone(), version.clone());
             }
         }
-        state.places = state.versions.values().map(|version| (version.root.clone(), Vec::new())).collect();
+        state
+    }
+
+    /// Returns the places from which the contents of a state can be read.
+    pub(crate) fn places_of(&self, state: &PastState) -> Places {
+        let mut all: Places =
+            state.versions.values().map(|version| (version.root.clone(), Vec::new())).collect();
         for (version, _) in &self.live.versions {
-            state
-                .places
-                .get_mut(&version.root)
-                .into_iter()
-                .for_each(|places| places.push(Place::Live(version.id)));
+            all.get_mut(&version.root).into_iter().for_each(|places| places.push(Place::Live(version.id)));
         }
         for Removed { version, nodes, .. } in self.removed.values() {
-            let places = state.places.get_mut(&version.root).filter(|places| places.len() < PLACES_MAX);
+            let places = all.get_mut(&version.root).filter(|places| places.len() < PLACES_MAX);
             places
                 .into_iter()
                 .for_each(|places| places.extend(nodes.iter().map(|node| Place::Trash(*node, version.id))));
         }
-        state.places.values_mut().for_each(|places| places.truncate(PLACES_MAX));
-        state
+        all.values_mut().for_each(|places| places.truncate(PLACES_MAX));
+        all
     }
 
-    /// Returns the number of paths with a prefix that were written after a time, and within its second.
-    pub(crate) fn written_later_in_second(&self, time: u64, prefix: &str) -> u64 {
+    /// Returns each version that the members know, with the time of its entry.
+    pub(crate) fn births(&self) -> impl Iterator<Item = (&BucketVersion, u64)> {
         let live = self.live.versions.iter().map(|(version, began)| (version, *began));
-        let removed = self.removed.values().filter_map(|one| Some((&one.version, one.life?.began)));
-        let later = live.chain(removed).filter(|(version, began)| {
-            *began > time
-                && began / Nanos::SECOND.0 == time / Nanos::SECOND.0
-                && version.path.starts_with(prefix)
-        });
-        BTreeSet::from_iter(later.map(|(version, _)| &version.path)).len() as u64
+        live.chain(self.removed.values().filter_map(|one| Some((&one.version, one.life?.began))))
     }
 
     /// Returns the removal of a version that has gone since the manifest listed it.
@@ -195,14 +177,14 @@ impl Evidence {
         let moment = clock.moment(time, present).map_err(|Doubt { from, until }| {
             format!(
                 "the clocks of the shard's leaders have differed, so the times from {} to {} name no single state",
-                text_of(from - from % Nanos::SECOND.0),
-                text_of(until)
+                second_text(from - from % Nanos::SECOND.0),
+                second_text(until)
             )
         })?;
         if let Some(next) = self.first_change_after(moment).filter(|next| next.time > present + LEAD_MAX) {
             return Err(format!(
                 "the next change after that time is dated {}, by a clock that was ahead, so it may have come earlier",
-                text_of(next.time)
+                second_text(next.time)
             ));
         }
         let ranges = self
@@ -214,10 +196,10 @@ impl Evidence {
             Some(after) if moment.follows(after) => return Ok((moment, after)),
             Some(after) if after.index <= clock.era.index => format!(
                 "the log has times only since {}, when the shard got its first bucket, an upgrade or a recovery",
-                text_of(after.time)
+                second_text(after.time)
             ),
             Some(after) => {
-                format!("the nodes have notes of the bucket's changes only since {}", text_of(after.time))
+                format!("the nodes have notes of the bucket's changes only since {}", second_text(after.time))
             }
             None => {
                 "no node has notes of the bucket's changes; see `[trash]` in their configurations".to_owned()
@@ -225,10 +207,4 @@ impl Evidence {
         };
         Err([why].into_iter().chain(self.silent.iter().cloned()).collect::<Vec<_>>().join("; "))
     }
-}
-
-/// Returns the first whole second from a time on, as `--at` takes it.
-fn text_of(time: u64) -> String {
-    let seconds = std::time::Duration::from_secs(time.div_ceil(Nanos::SECOND.0));
-    format_rfc3339_seconds(std::time::UNIX_EPOCH + seconds).to_string()
 }

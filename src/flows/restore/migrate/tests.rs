@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use support::chance::Chance;
 
 use super::evidence::{Evidence, NodeNotes, Place};
+use super::undoing::{check_undoing, loses_source};
 use crate::base::buckets::{Life, LogClock, NotedRange, Stamp};
 use crate::base::ids::NodeId;
 use crate::flows::restore::plan::{Plan, Supply};
@@ -49,8 +50,13 @@ impl Log {
         let live =
             self.states[LAST as usize].values().map(|version| (version.clone(), stamp(version.id.0).time));
         let clock = Some(LogClock { now: stamp(LAST).time, ..LogClock::new(ERA) });
-        let mut evidence =
-            Evidence::new(LivePage { versions: live.collect(), has_more: false, index: LAST, clock });
+        let mut evidence = Evidence::new(LivePage {
+            versions: live.collect(),
+            has_more: false,
+            index: LAST,
+            clock,
+            horizon: None,
+        });
         for (node, range) in (1..).zip(ranges) {
             for (version, index) in &self.removed {
                 let life = Life { era: ERA.time, began: stamp(version.id.0).time, ended: stamp(*index) };
@@ -95,7 +101,7 @@ fn a_state_is_that_of_the_log_or_names_a_gap_and_its_plan_leads_there() {
             assert_eq!(state.versions, log.states[index as usize], "seed {seed}, {time}");
             assert_eq!(log.states[state.index as usize], state.versions, "the index names that state");
             assert_eq!(evidence.state_at(time, 1000, state.index).versions, state.versions, "a resumed run");
-            assert!(state.places.values().all(|places| !places.is_empty()));
+            assert!(evidence.places_of(&state).values().all(|places| !places.is_empty()));
 
             let mut keys = log.states[LAST as usize].clone();
             let present = BTreeMap::from_iter(
@@ -129,22 +135,6 @@ fn the_notes_of_another_era_close_no_gap_and_a_note_that_goes_between_two_pages_
 }
 
 #[test]
-fn a_plan_without_every_note_deletes_nothing_and_leaves_a_key_whose_content_is_gone() {
-    let version = |path: &str, root: &str| BucketVersion {
-        path: path.into(),
-        root: root.into(),
-        bytes: 5,
-        ..BucketVersion::default()
-    };
-    let now = [version("b/later", "1"), version("b/lost", "2")];
-    let present = BTreeMap::from_iter(now.iter().map(|version| (&*version.path, version)));
-    let plan = Plan::new(Keys::from([("b/lost".into(), version("b/lost", "3"))]), &present, false, |_| {
-        Supply::Lacking
-    });
-    assert_eq!((plan.steps, plan.lacking), (Vec::new(), vec!["b/lost".to_owned()]));
-}
-
-#[test]
 fn a_majority_needs_room_for_the_changes_and_for_their_undoing() {
     let version = |root: &str| BucketVersion {
         path: "b/a".into(),
@@ -158,7 +148,10 @@ fn a_majority_needs_room_for_the_changes_and_for_their_undoing() {
             Supply::Readable
         });
     let roomy = BucketRoom { free: [8192, 1], for_undoing: Some([8192, 1]), beside_undoing: [8192, 1] };
-    let check = |rooms: [BucketRoom; 3]| plan.check_room(3, &Vec::from_iter((1..).map(NodeId).zip(rooms)));
+    let check = |rooms: [BucketRoom; 3]| {
+        let rooms = Vec::from_iter((1..).map(NodeId).zip(rooms));
+        plan.check_room(3, &rooms).and_then(|()| check_undoing(&plan, 3, &rooms))
+    };
     for (tight, words) in [
         (BucketRoom { free: [8191, 1], ..roomy }, "writes 8.00 KiB in 1 files, and node 2, 3"),
         (BucketRoom { free: [8192, 0], ..roomy }, "writes"),
@@ -189,7 +182,8 @@ fn a_version_without_a_time_precedes_an_era_that_is_dated_in_the_future() {
     let mut clock = LogClock::new(era);
     clock.advance(Stamp { index: 6, time: 20 });
     let old = BucketVersion { path: "lake/old".to_owned(), id: (2, 0), ..BucketVersion::default() };
-    let live = LivePage { versions: vec![(old, 0)], has_more: false, index: 6, clock: Some(clock) };
+    let live =
+        LivePage { versions: vec![(old, 0)], has_more: false, index: 6, clock: Some(clock), horizon: None };
     let mut evidence = Evidence::new(live);
     evidence.noted.push(NodeNotes { era: era.time, ranges: vec![NotedRange { from: era, to: 6 }] });
     let state = evidence.state_at(500, 1000, 6);
@@ -210,7 +204,7 @@ fn a_plan_names_a_key_whose_only_source_it_removes() {
     let wanted = Keys::from([("b/old".into(), version("b/old", 1))]);
     let plan = Plan::new(wanted, &BTreeMap::from([("b/new", &moved)]), true, |_| Supply::Readable);
     let lost = |places: &[Place]| {
-        plan.loses_source(&BTreeMap::from([("1".to_owned(), places.to_vec())])).map(|step| &*step.path)
+        loses_source(&plan, &BTreeMap::from([("1".to_owned(), places.to_vec())])).map(|step| &*step.path)
     };
     assert_eq!(lost(&[Place::Live(moved.id)]), Some("b/old"));
     assert_eq!(lost(&[Place::Live(moved.id), Place::Live((3, 0))]), None);

@@ -80,8 +80,12 @@ impl Space {
     /// Returns the bytes of stored data that would give way to a write.
     #[must_use]
     pub fn yielding_bytes(&self, reach: Reach) -> u64 {
-        let of_pasts = self.past_seat.get().map_or(0, |seat| seat.yielding().bytes);
-        self.trash.yielding_bytes(reach).saturating_add(of_pasts)
+        self.trash.yielding_bytes(reach).saturating_add(self.yielding_pasts().bytes)
+    }
+
+    /// Returns the room of the kept versions that would give way to a write.
+    pub(crate) fn yielding_pasts(&self) -> Room {
+        self.past_seat.get().map(|seat| seat.yielding()).unwrap_or_default()
     }
 
     async fn grant_from_trash<'a>(

@@ -1,11 +1,13 @@
 //! Calls with which the tests fill, read and restore buckets.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
 use std::process::Output;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::s3::store::Store;
 use support::binary::content;
@@ -98,6 +100,45 @@ impl Store {
         for key in ["empty", "t/middle"] {
             self.insist(node, &format!("DELETE /{bucket}/{key}"), &[], b"").succeeded();
         }
+    }
+
+    /// Returns the file of the kept version with this size on a node, once that has it.
+    #[track_caller]
+    pub fn kept_file(&self, node: u64, bytes: u64) -> PathBuf {
+        self.fleet.wait_some("the node has the kept version", |fleet| {
+            let entries = fs::read_dir(fleet.segments(node).join(".ringway-puts/versions")).ok()?;
+            let mut files = entries.flatten().map(|entry| entry.path());
+            files.find(|file| file.metadata().is_ok_and(|facts| facts.len() == bytes))
+        })
+    }
+
+    /// Lets node 1 plan a restore of `lake` into a target, as the command does. Returns the plan.
+    #[track_caller]
+    pub fn plan(&self, at: &str, target: &str) -> Value {
+        let time = humantime::parse_rfc3339(at).expect("a time").duration_since(UNIX_EPOCH);
+        let seconds = time.expect("after 1970").as_secs();
+        let order = json!({"bucket": "lake", "target": target, "at": seconds, "words": "10m"});
+        let planned =
+            self.step_until_past(&["planning"], &json!({"job": format!("{target}-{at}"), "order": order}));
+        assert_eq!(planned["phase"], "planned", "{planned}");
+        planned
+    }
+
+    /// Confirms or declines such a plan, and returns the result.
+    #[track_caller]
+    pub fn decide(&self, planned: &Value, target: &str, confirmed: bool) -> Value {
+        let at = text_of(UNIX_EPOCH + Duration::from_secs(planned["at"].as_u64().expect("a number")));
+        let step = json!({"job": format!("{target}-{at}"), "node": planned["node"], "confirmed": confirmed});
+        self.step_until_past(&["planned", "restoring"], &step)
+    }
+
+    fn step_until_past(&self, phases: &[&str], step: &Value) -> Value {
+        self.fleet.wait_some("the restore is in its next phase", |fleet| {
+            let (status, answer) =
+                fleet.ask(1, "POST /v1/buckets/restore", &step.to_string(), PATIENCE).expect("it runs");
+            assert_eq!(status, 200, "{answer}");
+            phases.iter().all(|phase| answer["phase"] != *phase).then_some(answer)
+        })
     }
 
     /// Deletes a bucket with its keys.

@@ -1,7 +1,7 @@
 //! Compares restores with a recorded history, through restarts, snapshots, moves and wiped nodes.
 //!
 //! One client changes two buckets, and notes when each call began and ended. A restore to a second has to give the
-//! state before or after the call that was open then. It may refuse only once every node has lost its disk since.
+//! state before or after the call that was open then. It may never refuse, even after every node has lost its disk.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -53,22 +53,20 @@ struct Checker {
     history: [Vec<Call>; 2],
     /// Node that is down.
     absent: Option<u64>,
-    /// Time before which the nodes may lack a version.
-    whole_since: SystemTime,
     counts: BTreeMap<&'static str, u64>,
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_thirty_restores_are_exact_or_refuse_for_a_reason() {
+fn slow_thirty_restores_are_exact_and_none_is_refused() {
     check(1, 30);
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
-fn long_two_hundred_restores_are_exact_or_refuse_for_a_reason() {
+fn long_two_hundred_restores_are_exact_and_none_is_refused() {
     check(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs() % 1_000_000, 200);
 }
 
@@ -81,16 +79,10 @@ fn check(seed: u64, restores: u64) {
         checker.play(if round == rounds / 2 + 2 { Fault::Wipe(node) } else { fault });
         (0..RESTORES).for_each(|_| checker.restore());
     }
-    assert_eq!(checker.counted("refused"), 0);
     (1..=NODES).for_each(|node| checker.play(Fault::Wipe(node)));
-    checker.whole_since = SystemTime::now();
-    checker.work(20);
-    let refused = (0..50).any(|_| {
-        checker.restore();
-        checker.counted("refused") > 0
-    });
+    (0..2 * RESTORES).for_each(|_| checker.restore());
     println!("{:?}", checker.counts);
-    assert!(refused && checker.counted("snapshots installed") > 0 && checker.counted("moves") > 0);
+    assert!(checker.counted("snapshots installed") > 0 && checker.counted("moves") > 0);
 }
 
 impl Checker {
@@ -103,11 +95,12 @@ impl Checker {
             chance: Chance(seed),
             history: [Vec::new(), Vec::new()],
             absent: None,
-            whole_since: UNIX_EPOCH,
             counts: BTreeMap::new(),
         };
         checker.until_healthy();
         (0..BUCKETS.len()).for_each(|bucket| checker.change(bucket));
+        // The first bucket has a promise, and the second one the default.
+        checker.store.fleet.retry_line(1, &format!("bucket set {} --keep 1d", BUCKETS[0]));
         checker
     }
 
@@ -256,6 +249,7 @@ impl Checker {
         let node = self.any_node();
         let line =
             format!("bucket restore {name} --at {} --as {target} --prefix={prefix} --yes", text_of(time));
+        self.check_promise(node, bucket);
         let began = SystemTime::now();
         let output = self.store.run(node, &line);
         let said = format!("{line}: {}", both_outputs(&output));
@@ -278,11 +272,6 @@ impl Checker {
                 assert!(before.iter().flatten().all(|(key, _)| !key.starts_with(prefix)), "{said}");
                 vec![before]
             }
-            Some(9) if time < self.whole_since && said.contains("no key was changed") => {
-                println!("{said}");
-                self.count("refused", 1);
-                vec![before]
-            }
             _ => panic!("{said}"),
         };
         let found = self.store.keys(node, &target);
@@ -291,6 +280,14 @@ impl Checker {
         if is_in_place {
             self.history[bucket].push(Call { began, ended: SystemTime::now(), after, is_restore: true });
         }
+    }
+
+    /// Checks that the list goes back to the second in which the bucket was first made.
+    fn check_promise(&self, node: u64, bucket: usize) {
+        let row = self.store.row(node, BUCKETS[bucket]);
+        let since = UNIX_EPOCH + Duration::from_secs(row["restorable_since"].as_u64().expect("a time"));
+        let made = &self.history[bucket][0];
+        assert!((made.began..=made.ended + Duration::from_secs(1)).contains(&since), "{row}");
     }
 
     /// Returns a past second after the first call of a bucket, and the states that the bucket may have had then.

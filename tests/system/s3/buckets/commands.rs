@@ -1,8 +1,10 @@
 //! Tests each command about buckets.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use serde_json::json;
 
-use super::calls::moment;
+use super::calls::{moment, text_of};
 use crate::reference::as_told;
 use crate::s3::store::Store;
 use support::binary::{files, flip_bit, printed, refused};
@@ -31,7 +33,9 @@ fn a_bucket_returns_as_it_was_and_a_second_restore_undoes_that() {
     assert_eq!(json!([row["objects"], row["bytes"], row["keep_seconds"]]), json!([4, 60_009, 7 * 86_400]));
     as_told("bucket list", store.told(1, "bucket list"));
     assert!(printed(&store.run(1, "bucket list")).contains("58.60 KiB"));
-    refused(&store.run(1, "bucket restore --yes lake --at 2h"), 9, "no key was changed");
+    let since = text_of(UNIX_EPOCH + Duration::from_secs(row["restorable_since"].as_u64().expect("a time")));
+    refused(&store.run(1, "bucket restore --yes lake --at 2h"), 9, &format!("goes back only to {since}"));
+    refused(&store.run(1, &format!("bucket restore --yes lake --at {at} --index 1")), 1, "give `--index ");
     refused(&store.run(1, "bucket restore --yes lake --at 2999-01-01"), 1, "has not come yet");
     refused(&store.run(1, "bucket list other"), 1, "there is no bucket other");
 }
@@ -78,7 +82,7 @@ fn slow_a_prefix_a_new_name_and_a_deleted_bucket_are_restored() {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_bucket_without_a_trash_is_refused_and_comes_from_a_backup() {
+fn slow_a_bucket_without_a_past_is_refused_and_comes_from_a_backup() {
     let store = Store::found(1, "2");
     let (before, at) = store.fill(1, "lake");
     let backups = store.fleet.root.join("backups").display().to_string();

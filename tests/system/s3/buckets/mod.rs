@@ -2,12 +2,17 @@
 //!
 //! `calls` has what the tests share. `commands` tests each command on one node, and `trash` the command of that name.
 //! `together` tries restores with other features and with failures. `checker` compares them with a recorded history.
+//! `in_place` shows that they move no bytes, and `horizon` tries the edges of the past.
 
 pub mod calls;
 #[cfg(feature = "all-tests")]
 mod checker;
 mod commands;
 mod consent;
+#[cfg(feature = "all-tests")]
+mod horizon;
+#[cfg(feature = "all-tests")]
+mod in_place;
 mod resumed;
 mod times;
 #[cfg(feature = "all-tests")]

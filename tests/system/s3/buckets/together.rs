@@ -4,32 +4,18 @@ use serde_json::{Value, json};
 
 use super::calls::moment;
 use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::placed::{holders, placement};
 use crate::disk::Disk;
 use crate::processes::Place;
 use crate::s3::store::Store;
-use support::binary::{exited, files, flip_bit, json, refused, run, succeeded, utf8};
+use support::binary::{exited, flip_bit, json, refused, run, succeeded, utf8};
 use support::wait::PATIENCE;
-
-/// Sends one request of a restore to node 1, as the command does.
-fn step(store: &Store, step: &Value) -> Value {
-    let (status, answer) =
-        store.fleet.ask(1, "POST /v1/buckets/restore", &step.to_string(), PATIENCE).expect("it runs");
-    assert_eq!(status, 200, "{answer}");
-    answer
-}
 
 /// Restores `lake` into a target, whose key `small` a client puts after the plan. Returns the result.
 fn restore_beside_a_put(store: &Store, at: &str, target: &str) -> Value {
-    let seconds = humantime::parse_rfc3339(at).expect("a time").duration_since(std::time::UNIX_EPOCH);
-    let seconds = seconds.expect("after 1970").as_secs();
-    let order = json!({"bucket": "lake", "target": target, "at": seconds, "words": "10m"});
-    let after = |phase: &str, request: Value| {
-        store.fleet.wait_some(phase, |_| Some(step(store, &request)).filter(|now| now["phase"] != phase))
-    };
-    let planned = after("planning", json!({"job": target, "order": order}));
-    assert_eq!(planned["phase"], "planned", "{planned}");
+    let planned = store.plan(at, target);
     store.put(2, &format!("{target}/small"), 99, 10);
-    after("restoring", json!({"job": target, "node": planned["node"], "confirmed": true}))
+    store.decide(&planned, target, true)
 }
 
 #[cfg(feature = "all-tests")]
@@ -89,49 +75,67 @@ fn slow_a_restore_follows_the_lease_and_passes_over_rot_and_a_frozen_node() {
     let (before, at) = store.fill(2, "lake");
     store.fleet.at_rest();
     store.spoil(2, "lake");
-    let trash = store.fleet.root.join("node-1/shard-0000/.ringway/trash");
-    let large = store.fleet.wait_some("node 1 has the version in its trash", |_| {
-        let kept = trash.exists().then(|| files(&trash))?;
-        kept.into_iter().find(|(_, bytes)| bytes.len() == 1_200_000)
-    });
-    flip_bit(&trash.join(large.0), 1_100_000);
+    flip_bit(&store.kept_file(1, 1_200_000), 1_100_000);
     store.fleet.while_frozen(3, || {
         store.put(2, "lake/probe", 1, 1);
         assert_eq!(store.told(2, &format!("bucket restore --yes lake --at {at}"))["node"], 1);
     });
-    assert!(store.keys(3, "lake") == Some(before));
+    assert!([1, 3].into_iter().all(|node| store.keys(node, "lake").as_ref() == Some(&before)));
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_past_begins_again_with_a_recovery() {
+fn slow_a_restore_reaches_back_across_a_recovery() {
     let mut store = Store::found(3, "1");
-    store.fill(1, "lake");
-    store.fleet.wait("the log has a time", |_| store.row(2, "lake")["restorable_since"].is_u64());
-    let before = store.keys(1, "lake");
-    let at = moment();
+    let (before, at) = store.fill(1, "lake");
     store.spoil(1, "lake");
-    store.told(3, &format!("bucket restore --yes lake --at {at}"));
-    assert!(store.keys(2, "lake") == before);
+    let since = store.row(1, "lake")["restorable_since"].clone();
 
     store.fleet.at_rest();
     (1..=3).for_each(|node| store.fleet.stop(node));
     succeeded(&run(&["recover", "--yes", "--config", utf8(&store.fleet.config(1))]));
     store.fleet.start(1);
     store.fleet.retry_line(1, "bucket list");
-    store.fleet.wait("the log has a time again", |_| store.row(1, "lake")["restorable_since"].is_u64());
-    let recovered = moment();
-    store.spoil(1, "lake");
-    refused(&store.run(1, &format!("bucket restore --yes lake --at {at}")), 9, "no key was changed");
-    store.told(1, &format!("bucket restore --yes lake --at {recovered}"));
-    assert!(store.keys(1, "lake") == before);
+    assert_eq!(store.row(1, "lake")["restorable_since"], since);
+    store.put(1, "lake/recovered", 40, 100);
+    let recovered = store.keys(1, "lake");
+    let later = moment();
+    store.told(1, &format!("bucket restore --yes lake --at {at}"));
+    assert!(store.keys(1, "lake") == Some(before));
+    store.told(1, &format!("bucket restore --yes lake --at {later}"));
+    assert!(store.keys(1, "lake") == recovered);
+}
+
+/// Regression test: the old versions stayed behind on the nodes that had held the shard at their removal.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_restore_needs_none_of_the_holders_of_its_time() {
+    let mut store = Store::found(3, "1\ncopies = 1");
+    let holder = |store: &Store| {
+        let holding = holders(&placement(&store.fleet, 1)?).remove(&0)?;
+        holding.first().copied().filter(|_| holding.len() == 1)
+    };
+    let first = store.fleet.wait_some("one node holds the shard", |_| holder(&store));
+    let (before, at) = store.fill(first, "lake");
+    store.spoil(first, "lake");
+    let since = store.row(first, "lake")["restorable_since"].clone();
+    let next = first % 3 + 1;
+    store.fleet.retry_line(next, &format!("cluster pin --shard 0 --node {next}"));
+    store.fleet.wait("the shard has moved", |_| holder(&store) == Some(next));
+    store.fleet.kill(first);
+
+    store.fleet.retry_line(next, "bucket list");
+    assert_eq!(store.row(next, "lake")["restorable_since"], since);
+    store.told(next, &format!("bucket restore --yes lake --at {at}"));
+    assert!(store.keys(next, "lake") == Some(before));
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_restore_without_room_changes_nothing_and_full_disks_name_the_largest_bucket() {
+fn slow_a_restore_from_a_backup_without_room_changes_nothing_and_full_disks_name_the_largest_bucket() {
     let place = Place::new();
     let Some(disk) = Disk::mount(&place.root.join("node-1"), 128) else { return };
     let mut store = Store::prepare(Fleet::new(&place.root, &loopback(1)), "1");
@@ -141,14 +145,15 @@ fn slow_a_restore_without_room_changes_nothing_and_full_disks_name_the_largest_b
     store.told(1, "bucket set lake --keep 1d");
     (0..4).for_each(|key| store.put(1, &format!("lake/{key}"), key, 6 << 20));
     let before = store.keys(1, "lake");
-    let at = moment();
+    let backups = place.root.join("backups").display().to_string();
+    store.told(1, &format!("backup create {backups}"));
     (0..4).for_each(|key| store.put(1, &format!("lake/{key}"), key + 4, 100));
     disk.fill_but(24);
-    let output = store.run(1, &format!("bucket restore --yes lake --at {at} -o json"));
+    let output = store.run(1, &format!("bucket restore --yes lake --from {backups} -o json"));
     exited(&output, 5);
     assert_eq!(json(&output)["done"], 0);
     disk.make_room();
-    store.told(1, &format!("bucket restore --yes lake --at {at}"));
+    store.told(1, &format!("bucket restore --yes lake --from {backups}"));
     assert!(store.keys(1, "lake") == before);
 
     disk.fill_but(1);

@@ -26,7 +26,7 @@ const KEEP_MAX: Duration = Duration::from_secs(3650 * DAY.as_secs());
 pub(crate) enum BucketCommand {
     /// List the buckets with their sizes, and how far back each can be restored.
     ///
-    /// A deleted bucket is listed for as long as a trash has its keys.
+    /// A deleted bucket is listed for as long as versions of it are kept.
     List(ListBuckets),
     /// Make a bucket, as CreateBucket does.
     Create(CreateBucket),
@@ -42,7 +42,8 @@ pub(crate) enum BucketCommand {
     /// Give a bucket the keys that it had at a time, or in a backup.
     ///
     /// The command shows its plan first. If the nodes lack a version, it names that and changes nothing. Keys that came
-    /// later go to the trash, so another restore undoes this one. Clients see each key change by itself; what one
+    /// later stay in the bucket's past, so another restore undoes this one. A restore within a shard moves no bytes,
+    /// and needs no room. Clients see each key change by itself; what one
     /// of them writes meanwhile stays, and is named if the plan changes that key. An interrupted restore goes on when
     /// the command is repeated with the same time.
     Restore(RestoreBucket),
@@ -215,7 +216,7 @@ fn list(args: &ListBuckets, output: Output) -> Result<(), Failure> {
             (Some(_), [row]) => write_one(out, row),
             (_, rows) => write_table(out, rows),
         }?;
-        listed.silent_nodes.iter().try_for_each(|node| writeln!(out, "the trash of node {node} was not read"))
+        listed.silent_nodes.iter().try_for_each(|node| writeln!(out, "node {node} has not answered"))
     })?;
     if is_whole || (args.name.is_some() && !listed.buckets.is_empty()) {
         return Ok(());

@@ -41,6 +41,9 @@ pub(crate) struct RestoreBucket {
     /// time without a zone is local.
     #[arg(long, value_name = "TIME", value_parser = time, required_unless_present = "from")]
     at: Option<Time>,
+    /// Last log entry of the state, for a time that occurs twice because the clocks fell. The command names both.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
+    index: Option<u64>,
     /// Only the keys that begin with this text, such as `tables/orders/`.
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
@@ -51,7 +54,8 @@ pub(crate) struct RestoreBucket {
     /// `--at`.
     #[arg(long, value_name = "BACKUPS")]
     from: Option<PathBuf>,
-    /// Restore what is there, also if the nodes or the backup lack some versions. The exit code is then 9.
+    /// Restore what is there, also for a time before `goes back to`, or if the nodes or the backup lack some versions.
+    /// The exit code is then 9.
     #[arg(long)]
     partial: bool,
     #[command(flatten)]
@@ -96,8 +100,9 @@ pub(super) fn bucket_name(text: &str) -> Result<String, String> {
 pub(super) fn run(args: &RestoreBucket, output: Output, quiet: bool) -> Result<(), Failure> {
     // No key begins with a slash.
     let prefix = args.prefix.trim_start_matches('/');
-    let at = args.at.as_ref().map(|time| time.since_epoch.as_secs());
-    let exact = args.at.as_ref().filter(|_| args.from.is_none());
+    let typed = args.at.as_ref();
+    let exact = typed.filter(|_| args.from.is_none()).map(|time| in_cluster(time, &args.node)).transpose()?;
+    let at = exact.or(typed.map(|time| time.since_epoch)).map(|time| time.as_secs());
     let saved = args
         .from
         .as_ref()
@@ -109,7 +114,8 @@ pub(super) fn run(args: &RestoreBucket, output: Output, quiet: bool) -> Result<(
         target: args.target.clone(),
         prefix: prefix.to_owned(),
         at: saved.as_ref().map_or(at, |saved| saved.time).unwrap_or_default(),
-        at_nanos: exact.map_or(0, |time| time.since_epoch.subsec_nanos().into()),
+        at_nanos: exact.map_or(0, |time| time.subsec_nanos().into()),
+        index: args.index,
         words: args.at.as_ref().map(|time| time.words.clone()).unwrap_or_default(),
         backup: saved.as_ref().map(|saved| saved.backup.clone()),
         is_incomplete: !lacking.is_empty(),
@@ -242,6 +248,14 @@ fn time(text: &str) -> Result<Time, String> {
     Ok(Time { words: text.trim().to_owned(), since_epoch: moment::parse(text)? })
 }
 
+/// Returns a time since 1970. An age counts from the time on which the nodes agree, because this host may be wrong.
+fn in_cluster(time: &Time, node: &WriteArgs) -> Result<Duration, Failure> {
+    let Some(age) = moment::age(&time.words) else { return Ok(time.since_epoch) };
+    let agreed = cluster_client(node)?.retry::<routes::Status>(&routes::NoBody)?.agreed_time_nanos;
+    let before = |present| Duration::from_secs(Duration::from_nanos(present).saturating_sub(age).as_secs());
+    Ok(agreed.map_or(time.since_epoch, before))
+}
+
 fn request_bytes(key: &BucketVersion) -> usize {
     KEY_BYTES
         + key.path.len()
@@ -298,8 +312,14 @@ fn write_plan(out: &mut dyn Write, order: &Order, progress: &RestoreProgress) ->
     }
     match (replaced + deleted, progress.can_be_undone) {
         (0, _) => Ok(()),
-        (_, true) => writeln!(out, "  the present versions go to the trash"),
-        (_, false) => writeln!(out, "  the present versions are gone for good: the bucket has no trash"),
+        (_, true) if progress.undoing_needs_room => {
+            writeln!(
+                out,
+                "  the present versions are kept while there is room; `--keep` makes that a promise"
+            )
+        }
+        (_, true) => writeln!(out, "  the present versions are kept"),
+        (_, false) => writeln!(out, "  the present versions are gone for good: the bucket keeps none"),
     }
 }
 

@@ -47,6 +47,12 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     Clock { now: Local::now(), unknown_zone }.read(text)
 }
 
+/// Returns the age that a text gives, unless that is a date.
+pub(crate) fn age(text: &str) -> Option<Duration> {
+    let text = text.trim();
+    units::duration(text.strip_suffix(" ago").unwrap_or(text))
+}
+
 /// Returns the second since 1970 that has the time of an age or a date.
 pub(crate) fn parse_second(text: &str) -> Result<u64, String> {
     parse(text).map(|time| time.as_secs())
