@@ -7,8 +7,8 @@ use crate::base::ids::{Nanos, ShardId, UnixNanos};
 use crate::uring::{Dir, Reach, Room};
 
 use super::folder::Trash;
-use super::history::{HOLD, Sources};
 use super::index::{Class, Table, TrashIndex, TrashState, owner_of};
+use super::migrate::{HOLD, Sources};
 use super::note::TrashNote;
 use super::removal::ShardTrash;
 

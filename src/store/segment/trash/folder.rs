@@ -12,8 +12,8 @@ use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
 use super::clock::{Clock, SAVE_INTERVAL_MAX};
 use super::frames::Stored;
-use super::history::Noted;
 use super::index::{Bin, Loss, Table, TrashIndex, TrashState};
+use super::migrate::Noted;
 use super::note::{TrashCause, TrashNote};
 use super::shared::shared_in;
 use crate::store::segment::disk::bytes::{create_anew, read_into, write_all};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::fields::{after_checksum, numbers, put_numbers, put_text, seal, text};
-use super::history::{BucketRules, History, Noted, RANGES_MAX};
+use super::migrate::{BucketRules, History, Noted, RANGES_MAX};
 use super::note::TrashNote;
 use crate::base::buckets::{NotedRange, Stamp};
 use crate::base::limits::PATH_BYTES_MAX;

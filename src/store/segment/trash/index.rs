@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::clock::Clock;
-use super::history::History;
+use super::migrate::History;
 use super::note::{Past, TrashCause, TrashNote};
 use super::rules::{TrashRules, TrashStatus};
 use crate::base::buckets::Stamp;

@@ -9,8 +9,7 @@
 //!    flush, and renames the file into the trash.
 //! 3. [`Trash::shrink`] unlinks files that are too old, or whose space is needed. The `clock` tells the ages.
 //!
-//! A version that leaves a bucket gets a note on every holder, also without a file. `history` knows for which parts of
-//! the log these notes are complete, so that a restore can rely on them (decision D46).
+//! Below level 20, the trash also has the past of the buckets. `migrate` has its state, and `buckets` its calls.
 //!
 //! All cores share one [`TrashIndex`], because several shards share a file system. Any core may unlink a file. Only the
 //! core of a shard writes its notes.
@@ -20,12 +19,10 @@ mod clock;
 mod fields;
 mod folder;
 mod frames;
-mod history;
-#[cfg(test)]
-mod history_tests;
 mod index;
 #[cfg(test)]
 mod index_tests;
+mod migrate;
 mod note;
 mod removal;
 mod rules;

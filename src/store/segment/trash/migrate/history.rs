@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::clock::Clock;
 use crate::base::buckets::{Life, NotedRange, Stamp};
 use crate::base::ids::{Nanos, UnixNanos};
+use crate::store::segment::trash::clock::Clock;
 
 /// Number of ranges that a trash remembers. Each snapshot from the leader begins one.
-pub(super) const RANGES_MAX: usize = 64;
+pub(in crate::store::segment::trash) const RANGES_MAX: usize = 64;
 /// Longest time of a hold. A hold is stored as its end, and this time leads back to its beginning.
-pub(super) const HOLD: Nanos = Nanos::from_secs(86_400);
+pub(in crate::store::segment::trash) const HOLD: Nanos = Nanos::from_secs(86_400);
 /// Time after its last hold in which a restore counts as running. It repeats the hold every minute.
 const RUNNING: Nanos = Nanos::from_secs(600);
 /// Bits of a hold's end that tell its target. They stand for a millisecond.
@@ -18,54 +18,54 @@ const TARGET_BITS: u64 = (1 << 20) - 1;
 
 /// Ranges and rules of one shard.
 #[derive(Clone, Debug, Default)]
-pub(super) struct History {
-    pub(super) noted: Noted,
-    pub(super) buckets: BTreeMap<Box<str>, BucketRules>,
+pub(in crate::store::segment::trash) struct History {
+    pub(in crate::store::segment::trash) noted: Noted,
+    pub(in crate::store::segment::trash) buckets: BTreeMap<Box<str>, BucketRules>,
     /// End of each hold of a bucket, by the target of its restore.
     holds: BTreeMap<Box<str>, BTreeMap<Box<str>, u64>>,
     /// Sources of each bucket's running restores, by their targets. They are not stored.
     sources: BTreeMap<Box<str>, BTreeMap<Box<str>, Sources>>,
     /// Buckets whose rules are not durable yet.
-    pub(super) unwritten: BTreeSet<Box<str>>,
+    pub(in crate::store::segment::trash) unwritten: BTreeSet<Box<str>>,
     /// Whether the ranges have grown since they were written.
-    pub(super) has_grown: bool,
+    pub(in crate::store::segment::trash) has_grown: bool,
     /// Whether a change must not wait for the next note. A start shrinks the trash before it reads any manifest.
-    pub(super) is_urgent: bool,
+    pub(in crate::store::segment::trash) is_urgent: bool,
 }
 
 /// Versions that a running restore may read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sources {
+pub(in crate::store::segment::trash) struct Sources {
     /// Time of the state that is restored. Versions that were removed earlier are no part of it.
-    pub(super) since: UnixNanos,
+    pub(in crate::store::segment::trash) since: UnixNanos,
     /// Time of the restore's last hold.
-    pub(super) held_at: UnixNanos,
+    pub(in crate::store::segment::trash) held_at: UnixNanos,
 }
 
 /// Ranges of one era.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Noted {
-    pub(super) era: u64,
+pub(in crate::store::segment::trash) struct Noted {
+    pub(in crate::store::segment::trash) era: u64,
     /// Log index of the manifest from which the buckets have their times.
-    pub(super) settings_at: u64,
+    pub(in crate::store::segment::trash) settings_at: u64,
     /// Ranges in the order of the log, with a gap after each.
-    pub(super) ranges: Vec<NotedRange>,
+    pub(in crate::store::segment::trash) ranges: Vec<NotedRange>,
 }
 
 /// Rules of one bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct BucketRules {
+pub(in crate::store::segment::trash) struct BucketRules {
     /// Seconds for which the versions stay, if the bucket has a time of its own.
-    pub(super) keep: Option<u64>,
+    pub(in crate::store::segment::trash) keep: Option<u64>,
     /// Time until which a restore needs all versions. It is 0 once the hold has ended.
-    pub(super) held_until: u64,
+    pub(in crate::store::segment::trash) held_until: u64,
     /// Latest removal whose note is gone. The ranges count only after it.
-    pub(super) forgotten: Stamp,
+    pub(in crate::store::segment::trash) forgotten: Stamp,
 }
 
 impl History {
     /// Notes that every removal after one entry and up to another one has its note.
-    pub(super) fn cover(&mut self, era: u64, from: Stamp, to: u64) {
+    pub(in crate::store::segment::trash) fn cover(&mut self, era: u64, from: Stamp, to: u64) {
         self.enter(era);
         let ranges = &mut self.noted.ranges;
         // A start applies entries again, so the range may lie before others.
@@ -86,7 +86,12 @@ impl History {
     }
 
     /// Sets the times of all buckets that have their own, unless those of a later manifest are known.
-    pub(super) fn set_keeps(&mut self, era: u64, index: u64, keeps: &BTreeMap<&str, u64>) {
+    pub(in crate::store::segment::trash) fn set_keeps(
+        &mut self,
+        era: u64,
+        index: u64,
+        keeps: &BTreeMap<&str, u64>,
+    ) {
         self.enter(era);
         if index < self.noted.settings_at {
             return;
@@ -104,7 +109,7 @@ impl History {
     }
 
     /// Keeps all versions of a bucket until a time, for a restore into a target. The time 0 ends that.
-    pub(super) fn hold(&mut self, bucket: &str, target: &str, until: u64) {
+    pub(in crate::store::segment::trash) fn hold(&mut self, bucket: &str, target: &str, until: u64) {
         let mark = u64::from(crc32fast::hash(target.as_bytes())) & TARGET_BITS | 1;
         // A hold from before the start lasts for its whole time, unless it has the mark of this target.
         let stored = (Box::default(), self.rules(bucket).held_until);
@@ -118,7 +123,7 @@ impl History {
     }
 
     /// Ends the holds whose time is over, and forgets the sources of interrupted restores.
-    pub(super) fn end_holds(&mut self, clock: &Clock) {
+    pub(in crate::store::segment::trash) fn end_holds(&mut self, clock: &Clock) {
         for sources in self.sources.values_mut() {
             sources.retain(|_, one| clock.age(one.held_at) < RUNNING);
         }
@@ -140,19 +145,24 @@ impl History {
     }
 
     /// Notes which versions of a held bucket the restore into a target reads.
-    pub(super) fn set_sources(&mut self, bucket: &str, target: &str, sources: Sources) {
+    pub(in crate::store::segment::trash) fn set_sources(
+        &mut self,
+        bucket: &str,
+        target: &str,
+        sources: Sources,
+    ) {
         self.sources.entry(bucket.into()).or_default().insert(target.into(), sources);
     }
 
     /// Notes that the note of a version is gone.
-    pub(super) fn forget(&mut self, bucket: &str, life: Life) {
+    pub(in crate::store::segment::trash) fn forget(&mut self, bucket: &str, life: Life) {
         if life.era == self.noted.era && life.ended > self.rules(bucket).forgotten {
             self.change(bucket).forgotten = life.ended;
         }
     }
 
     /// Drops the rules that only tell of notes from before a time, and lets the ranges begin after those instead.
-    pub(super) fn tidy(&mut self, before: u64) {
+    pub(in crate::store::segment::trash) fn tidy(&mut self, before: u64) {
         if self.is_held() {
             return;
         }
@@ -171,40 +181,43 @@ impl History {
     }
 
     /// Returns the ranges in which a bucket lacks no note.
-    pub(super) fn ranges_of(&self, bucket: &str) -> impl Iterator<Item = NotedRange> {
+    pub(in crate::store::segment::trash) fn ranges_of(
+        &self,
+        bucket: &str,
+    ) -> impl Iterator<Item = NotedRange> {
         let forgotten = self.rules(bucket).forgotten;
         self.noted.ranges.iter().filter_map(move |range| range.after(forgotten))
     }
 
     /// Returns the part of earlier ranges that still counts. `tidy` may have cut them, or another era has begun.
-    pub(super) fn still_true(&self, earlier: &Noted) -> Noted {
+    pub(in crate::store::segment::trash) fn still_true(&self, earlier: &Noted) -> Noted {
         let first = self.noted.ranges.first().filter(|_| earlier.era == self.noted.era);
         let ranges = earlier.ranges.iter().filter_map(|range| range.after(first?.from)).collect();
         Noted { ranges, ..self.noted }
     }
 
     /// Returns the earliest removal from a bucket whose version a running restore may read.
-    pub(super) fn sources_since(&self, bucket: &str) -> Option<UnixNanos> {
+    pub(in crate::store::segment::trash) fn sources_since(&self, bucket: &str) -> Option<UnixNanos> {
         self.sources.get(bucket)?.values().map(|one| one.since).min()
     }
 
     /// Returns the reading at which the last hold of each held bucket has begun.
-    pub(super) fn held_since(&self) -> impl Iterator<Item = UnixNanos> {
+    pub(in crate::store::segment::trash) fn held_since(&self) -> impl Iterator<Item = UnixNanos> {
         let held = self.buckets.values().filter(|rules| rules.held_until > 0);
         held.map(|rules| UnixNanos(rules.held_until.saturating_sub(HOLD.0)))
     }
 
     /// Returns whether a restore holds any bucket.
-    pub(super) fn is_held(&self) -> bool {
+    pub(in crate::store::segment::trash) fn is_held(&self) -> bool {
         self.buckets.values().any(|rules| rules.held_until > 0)
     }
 
-    pub(super) fn rules(&self, bucket: &str) -> BucketRules {
+    pub(in crate::store::segment::trash) fn rules(&self, bucket: &str) -> BucketRules {
         self.buckets.get(bucket).copied().unwrap_or_default()
     }
 
     /// Returns whether the shard has had no bucket since level 17. Its file then has only notes.
-    pub(super) fn is_unused(&self) -> bool {
+    pub(in crate::store::segment::trash) fn is_unused(&self) -> bool {
         self.noted.era == 0
     }
 

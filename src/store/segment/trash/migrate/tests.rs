@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::frames::Stored;
 use super::history::{History, Sources};
-use super::index::{Table, TrashIndex, TrashState};
-use super::index_tests::{note, numbers};
-use super::note::{Past, TrashCause, TrashNote};
-use super::rules::TrashRules;
-use super::surplus::{Lack, fair_share};
 use crate::base::buckets::{Life, NotedRange, Stamp};
 use crate::base::ids::{Nanos, ShardId, UnixNanos};
+use crate::store::segment::trash::frames::Stored;
+use crate::store::segment::trash::index::{Table, TrashIndex, TrashState};
+use crate::store::segment::trash::index_tests::{note, numbers};
+use crate::store::segment::trash::note::{Past, TrashCause, TrashNote};
+use crate::store::segment::trash::rules::TrashRules;
+use crate::store::segment::trash::surplus::{Lack, fair_share};
 use crate::uring::{Room, Space};
 
 const ERA: u64 = 7;
