@@ -132,7 +132,7 @@ pub struct RestoreProgress {
     pub creates_bucket: bool,
     /// Whether the versions that the plan replaces or deletes are kept.
     pub can_be_undone: bool,
-    /// Whether they are kept only while the disks have room, because the target has no `--keep`.
+    /// Whether the replaced versions are kept only while the disks have room, because the target has no `--keep`.
     #[serde(default)]
     pub undoing_needs_room: bool,
     /// Number of keys that the plan adds.
