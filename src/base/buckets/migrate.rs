@@ -2,6 +2,8 @@
 //!
 //! A leader whose clock is a little behind does not move the time back. A larger difference does, and is remembered.
 //! Otherwise one leader with a clock far ahead would give all later entries one time.
+//!
+//! The trashes have the past of that time. Each knows the ranges of the log for which it lacks no note.
 
 use super::clock::{LogClock, Moment, Stamp};
 use crate::base::ids::Nanos;
@@ -80,4 +82,39 @@ impl Setback {
         let margin = self.from.saturating_sub(self.to.time).min(MARGIN_MAX);
         Doubt { from: self.to.time.saturating_sub(margin), until: self.from.saturating_add(margin) }
     }
+}
+
+/// Entries after `from`, up to `to`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct NotedRange {
+    /// Entry before the range. Its time may be that of the entry after it.
+    pub from: Stamp,
+    /// Index of the last entry.
+    pub to: u64,
+}
+
+impl NotedRange {
+    /// Returns the part after an entry. It is empty if the range ends with that entry.
+    #[must_use]
+    pub fn after(self, entry: Stamp) -> Option<Self> {
+        let from = if entry.index > self.from.index { entry } else { self.from };
+        (from.index <= self.to).then_some(Self { from, ..self })
+    }
+}
+
+/// Returns the earliest entry after which the ranges together leave no gap up to an index. Returns `None` if no range
+/// reaches that index.
+#[must_use]
+pub fn reach(ranges: impl IntoIterator<Item = NotedRange>, index: u64) -> Option<Stamp> {
+    let mut ranges = Vec::from_iter(ranges.into_iter().filter(|range| range.from.index <= index));
+    ranges.sort_unstable_by_key(|range| std::cmp::Reverse(range.to));
+    let mut earliest: Option<Stamp> = None;
+    for range in ranges {
+        if range.to < earliest.map_or(index, |stamp| stamp.index) {
+            break;
+        }
+        earliest = Some(earliest.map_or(range.from, |stamp| stamp.min(range.from)));
+    }
+    earliest
 }

@@ -2,8 +2,7 @@
 //!
 //! - `paths` tells which objects of a shard belong to a bucket.
 //! - `clock` has the time of a shard's log, and `jumps` turns a time into a place in that log.
-//! - `migrate` does both for the entries before the shard's switch.
-//! - `ranges` has the parts of a log for which a node knows every removal, and joins those of several nodes.
+//! - `migrate` does both for the entries before the shard's switch, and has the ranges that the trashes know of those.
 //!
 //! The module is pure. Times are nanoseconds since 1970, and indexes are those of the shard's log.
 
@@ -11,16 +10,14 @@ mod clock;
 mod jumps;
 mod migrate;
 mod paths;
-mod ranges;
 #[cfg(test)]
 mod tests;
 
 pub use clock::{Life, LogClock, Moment, Stamp};
 pub use jumps::Jump;
-pub use migrate::{Doubt, Setback};
+pub use migrate::{Doubt, NotedRange, Setback, reach};
 pub use paths::{
     BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, DELETED_BUCKET, KEEP_LABEL, QUOTA_LABEL,
     RULES_LABEL, bucket_of, place_of,
 };
 pub(crate) use paths::{describes_bucket, is_bucket_state};
-pub use ranges::{NotedRange, reach};
