@@ -327,6 +327,14 @@ impl<M: Machine> Server<M> {
         Err(foreign)
     }
 
+    /// Removes the received part of a snapshot that ends before this entry. Its sender may never come back.
+    pub(super) async fn give_up_incoming(&self, before: LogIndex) {
+        let old = self.0.incoming.borrow_mut().take_if(|incoming| incoming.point().index < before);
+        if let Some(old) = old {
+            old.give_up(self.0.state_store.dir()).await;
+        }
+    }
+
     async fn begin(&self, from: NodeId, offer: SnapshotOffer) -> Result<OfferReply, SnapshotFault> {
         let known = self.vote();
         if known > offer.vote {

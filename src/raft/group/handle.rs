@@ -58,6 +58,7 @@ struct Inner<M: Machine> {
     ended: Rc<Cell<bool>>,
     in_flight: Rc<Cell<usize>>,
     snapshots_failed: Rc<SnapshotFailures>,
+    snapshot_wanted: Rc<Cell<LogIndex>>,
     is_shut_down: Cell<bool>,
     tasks: RefCell<Vec<Task<()>>>,
     guard: OnceCell<VotersGuard>,
@@ -131,6 +132,7 @@ impl<M: Machine> Group<M> {
             ended: Rc::default(),
             in_flight: Rc::default(),
             snapshots_failed: Rc::default(),
+            snapshot_wanted: Rc::default(),
             is_shut_down: Cell::new(false),
             tasks: RefCell::default(),
             guard: OnceCell::new(),
@@ -218,6 +220,14 @@ impl<M: Machine> Group<M> {
             config: inner.config,
             changed: Rc::clone(&inner.changed),
             failed: Rc::clone(&inner.snapshots_failed),
+            wanted: Rc::clone(&inner.snapshot_wanted),
+        }
+    }
+
+    /// Has a snapshot written as soon as this entry is applied, unless the latest one has it.
+    pub(super) fn want_snapshot(&self, index: LogIndex) {
+        if self.0.snapshot_wanted.replace(index) != index {
+            self.0.changed.notify();
         }
     }
 

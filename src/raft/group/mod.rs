@@ -5,11 +5,12 @@
 //! - `short_barrier` saves a follower of three voters one round trip of its barrier.
 //! - `signs` tells when the other members last answered, and `sleep` lets an idle group sleep.
 //! - `unled` finds voters that reach this follower and not its leader.
-//! - `policy` decides when to write a snapshot.
+//! - `policy` decides when to write a snapshot, and `erase` removes the files with past entries.
 //! - `node_calls` has the calls that are about a node: its address, level and facts, and questions.
 //! - `stopped` works on the files of a stopped group.
 
 mod barrier;
+mod erase;
 mod error;
 mod handle;
 mod members;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use openraft::Raft;
 use openraft_rt::WatchReceiver;
 
-use crate::base::ids::Nanos;
+use crate::base::ids::{LogIndex, Nanos};
 use crate::base::limits::{BACKOFF, BACKOFF_MAX, LOG_BYTES_KEPT};
 use crate::raft::log::{Log, LogFigures};
 use crate::raft::machine::Machine;
@@ -39,6 +39,8 @@ pub(super) struct Policy<M: Machine> {
     pub(super) config: GroupConfig,
     pub(super) changed: Rc<Notify>,
     pub(super) failed: Rc<SnapshotFailures>,
+    /// Entry that a snapshot has to contain, however short the log is.
+    pub(super) wanted: Rc<Cell<LogIndex>>,
 }
 
 /// Snapshots that could not be written.
@@ -93,7 +95,10 @@ impl<M: Machine> Policy<M> {
         let is_large = bytes >= self.config.snapshot_log_bytes && weight >= size / SNAPSHOT_SHARE;
         // The log's earlier files are the space that it can get.
         let is_in_the_way = now.is_short && now.files > base.files && bytes >= size.max(SHORT_LOG_BYTES);
-        entries >= self.config.snapshot_log_entries || (entries > 0 && (is_large || is_in_the_way))
+        let is_wanted = (taken + 1..=taken + entries).contains(&self.wanted.get().0);
+        is_wanted
+            || entries >= self.config.snapshot_log_entries
+            || (entries > 0 && (is_large || is_in_the_way))
     }
 
     /// Returns whether a member has no room for this leader's snapshot. Deletions may have made the state smaller.

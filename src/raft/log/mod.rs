@@ -4,9 +4,10 @@
 //! - `record` defines the format, `files` the file names and the steps that create a file.
 //! - `recovery` opens a log: `replay` interprets its files, and `tail` classifies an incomplete last write.
 //! - `store` holds the state in memory, `writer` writes batches, and `reader` reads entries back.
-//! - `keep` keeps entries whose files are not durable yet.
+//! - `keep` keeps entries whose files are not durable yet, and `erase` ends a file early so that it can go.
 
 mod ahead;
+mod erase;
 mod error;
 mod files;
 #[cfg(test)]

@@ -55,6 +55,8 @@ pub(super) struct State {
     pub(super) pending: VecDeque<Pending>,
     pub(super) pending_bytes: usize,
     pub(super) files: VecDeque<LogFile>,
+    /// File that takes no further batch, if the disk has room for the next one.
+    pub(super) file_to_end: Option<u64>,
     pub(super) cache: Cache,
     pub(super) stopped: Option<LogStopped>,
     pub(super) closing: bool,
@@ -228,6 +230,7 @@ impl State {
             pending: VecDeque::new(),
             pending_bytes: 0,
             files,
+            file_to_end: None,
             cache: Cache::default(),
             stopped: None,
             closing: false,

@@ -402,11 +402,15 @@ impl Writer {
     async fn make_room(&mut self, unwritten: &[Unwritten]) -> Result<(), LogStopped> {
         let state_bytes = 4 * record_bytes(BATCH_BYTES);
         let bytes = (batch_bytes(unwritten) + state_bytes).next_multiple_of(BLOCK_BYTES) as u64;
-        if self.active.as_ref().is_some_and(|active| active.offset + bytes <= active.bytes) {
+        let fitting = self.active.as_ref().filter(|active| active.offset + bytes <= active.bytes);
+        let to_end = self.log.state.borrow_mut().file_to_end.take();
+        if fitting.is_some_and(|active| Some(active.number) != to_end) {
             return Ok(());
         }
         let number = self.next_file;
-        let made = self.create(number, BLOCK_BYTES as u64 + bytes).await?;
+        let Some(made) = self.create(number, BLOCK_BYTES as u64 + bytes, fitting.is_none()).await? else {
+            return Ok(());
+        };
         let log = &self.log;
         log.own.has_file(number);
         self.next_file += 1;
@@ -433,8 +437,8 @@ impl Writer {
 
 impl Writer {
     /// Creates the next file, of at least `needed` bytes. On a full disk it takes one from the ballast, or waits until
-    /// there is space.
-    async fn create(&self, number: u64, needed: u64) -> Result<Active, LogStopped> {
+    /// there is space. Unless it `waits`, it returns `None` instead.
+    async fn create(&self, number: u64, needed: u64, waits: bool) -> Result<Option<Active>, LogStopped> {
         let log = &self.log;
         let lacks_space = |(step, errno): &(CreateStep, Errno)| errno.is_disk_full() && step.leaves_nothing();
         let create =
@@ -448,6 +452,7 @@ impl Writer {
             }
             log.state.borrow_mut().figures.is_short = bytes < log.file_bytes;
             match made {
+                Err((step, _)) if step.leaves_nothing() && !waits => return Ok(None),
                 Err((step, errno)) if lacks_space(&(step, errno)) => {
                     if log.state.borrow().is_ending {
                         return Err(failed(step.doing(), number, errno));
@@ -455,7 +460,7 @@ impl Writer {
                     self.note_full();
                 }
                 Err((step, errno)) if step.leaves_nothing() && log.wait_out(errno).await => continue,
-                made => return made.map_err(|(step, errno)| failed(step.doing(), number, errno)),
+                made => return made.map(Some).map_err(|(step, errno)| failed(step.doing(), number, errno)),
             }
             sleep(LOG_ROOM_INTERVAL).await;
         }

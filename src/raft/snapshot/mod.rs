@@ -16,4 +16,4 @@ pub use write::{SnapshotStep, WRITE};
 
 pub(super) use format::SnapshotHead;
 pub(super) use load::{Loaded, latest, load};
-pub(super) use write::{SnapshotFile, settle, write};
+pub(super) use write::{SnapshotFile, remove_older, settle, write};

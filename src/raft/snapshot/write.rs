@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::base::ids::GroupId;
+use crate::base::ids::{GroupId, LogIndex};
 use crate::base::limits::{SNAPSHOT_FILES_KEPT, SNAPSHOT_SYNC_BYTES};
 use crate::raft::machine::Machine;
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions, WriteScheduler};
@@ -15,9 +15,15 @@ use super::load::number;
 /// Name of a file that is being written.
 pub(super) const NEW: &str = "snapshot.new";
 
+const _: () = assert!(SNAPSHOT_FILES_KEPT == 1, "an erasure leaves no older snapshot");
+
 /// Returns a file's final name, which contains the index of the last entry in the snapshot.
 pub(super) fn name(head: &SnapshotHead) -> String {
-    format!("snapshot-{:016x}.ring", head.point.index.0)
+    name_at(head.point.index)
+}
+
+fn name_at(index: LogIndex) -> String {
+    format!("snapshot-{:016x}.ring", index.0)
 }
 
 /// Complete snapshot. The open file remains readable after its name was removed.
@@ -186,6 +192,12 @@ async fn settle_step(
         }
     };
     done.map_err(disk(step, name))
+}
+
+/// Removes the snapshots before the one at this index durably. A crash or a shortage may have left them.
+pub(in crate::raft) async fn remove_older(dir: &Dir, latest: LogIndex) -> Result<(), Errno> {
+    prune(dir, &name_at(latest)).await?;
+    dir.sync().await
 }
 
 /// Removes the snapshots before `latest`, except those within `SNAPSHOT_FILES_KEPT`.
