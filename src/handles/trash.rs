@@ -10,7 +10,7 @@ use crate::shard::types::trash::{TrashError, UnaskedNode};
 use crate::store::segment::SegmentVersion;
 
 /// Pages of the members that have answered, and the other members.
-type Pages = (Vec<(u64, Page)>, Vec<UnaskedNode>);
+type Pages<P> = (Vec<(u64, P)>, Vec<UnaskedNode>);
 
 impl Engine {
     /// Returns the node's running time since each name was first given for the shard, and forgets its other names. A
@@ -39,8 +39,17 @@ impl Engine {
         shard: ShardId,
         after: Option<SegmentVersion>,
         skipped: &[u64],
-    ) -> Result<Pages, TrashError> {
-        let question = TrashQuestion::List(shard, after);
+    ) -> Result<Pages<Page>, TrashError> {
+        self.ask_trashes(TrashQuestion::List(shard, after), skipped, Page::decode)
+    }
+
+    /// Asks all members but the skipped ones a question.
+    pub(crate) fn ask_trashes<P>(
+        &self,
+        question: TrashQuestion,
+        skipped: &[u64],
+        decode: fn(&[u8]) -> Option<P>,
+    ) -> Result<Pages<P>, TrashError> {
         // This node comes first, so that its own files are read first.
         let others: Reply<Vec<u64>> = ask_control(self.first_core(), async |control| {
             let members = control.group.agreed_members().into_keys();
@@ -53,7 +62,7 @@ impl Engine {
         let mut unasked = Vec::new();
         for (node, reply) in asked {
             let invalid = || TrashError::failed("the answer is not valid");
-            match reply.wait().and_then(|bytes| Page::decode(&bytes).ok_or_else(invalid)) {
+            match reply.wait().and_then(|bytes| decode(&bytes).ok_or_else(invalid)) {
                 Ok(page) => pages.push((node, page)),
                 Err(error) => unasked.push(UnaskedNode { node, why: error.to_string() }),
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::kept;
 use super::source::TrashSource;
 use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::base::problems::Tools;
@@ -44,10 +45,23 @@ impl TrashSource for Engine {
         skipped: &[u64],
     ) -> Result<TrashListing, TrashError> {
         self.shard(shard).map_err(TrashError::failed)?;
-        let parse =
-            |text| SegmentVersion::parse(text).ok_or_else(|| TrashError::failed("there is no such position"));
-        let (pages, unasked) = self.trash_pages(shard, after.map(parse).transpose()?, skipped)?;
-        Ok(TrashListing { unasked, shards: self.config().shards, ..merge(shard, pages) })
+        let shards = self.config().shards;
+        let invalid = || TrashError::failed("there is no such position");
+        if let Some(id) = after.and_then(|after| after.strip_prefix(kept::POSITION)) {
+            let after = SegmentId::parse(id).ok_or_else(invalid)?;
+            return Ok(TrashListing { shards, ..kept::page(self, shard, Some(after), skipped)? });
+        }
+        let after = after.map(|text| SegmentVersion::parse(text).ok_or_else(invalid)).transpose()?;
+        let (pages, unasked) = self.trash_pages(shard, after, skipped)?;
+        let mut page = TrashListing { unasked, shards, ..merge(shard, pages) };
+        if page.next.is_none() {
+            let silent = page.unasked.iter().map(|one| one.node);
+            let kept = kept::page(self, shard, None, &Vec::from_iter(silent.chain(skipped.iter().copied())))?;
+            page.files.extend(kept.files);
+            page.unasked.extend(kept.unasked);
+            page.next = kept.next;
+        }
+        Ok(page)
     }
 
     fn read_trashed(
@@ -130,5 +144,6 @@ fn file_of(shard: ShardId, told: &[(u64, TrashNote, TrashState)]) -> Option<Tras
         put_at: fullest.labels_and_put().1,
         nodes,
         pending,
+        kept_as: None,
     })
 }

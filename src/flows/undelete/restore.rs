@@ -7,10 +7,12 @@ use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
+use super::kept;
 use super::selection::TrashSelection;
 use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, load, place, why_overwritten};
-use crate::base::error::Error;
+use crate::base::buckets::bucket_of;
+use crate::base::error::{Error, ErrorKind};
 use crate::base::ids::{Nanos, SegmentId, ShardId, UnixNanos};
 use crate::base::problems::{Action, advice};
 use crate::flows::cut_format::saved::has_cuts;
@@ -23,6 +25,7 @@ use crate::shard::types::buckets::BucketVersion;
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
+use crate::state::manifest::kept_path;
 use crate::store::blocking::placer::{FilePlacer, Placed};
 use crate::store::records::Facts;
 use crate::store::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause, is_cut_file};
@@ -229,7 +232,15 @@ impl Restore<'_> {
         let mut writer = Writer::new(self.shard.within(WITHIN), None);
         for (position, (file, step)) in objects.iter().enumerate() {
             block_on(writer.reserve(step))?;
-            let version = step.content().expect("the step is a put");
+            let Some(version) = step.content() else {
+                match file.pending && file.bytes > 0 {
+                    true => {
+                        self.done.fail_with(file.name(), Error::new(ErrorKind::Unavailable, kept::UNHELD))
+                    }
+                    false => writer.add(position, step.clone(), None),
+                }
+                continue;
+            };
             match load(writer.shard(), file, version, &|node| open(engine, file, node))? {
                 Ok(payload) => writer.add(position, step.clone(), Some(payload)),
                 Err(why) => self.done.fail_with(file.name(), why),
@@ -322,11 +333,16 @@ impl Restore<'_> {
     }
 }
 
-/// Returns the step that gives the path of an object its content, its labels and its time again.
+/// Returns the step that gives the path of an object its content, its labels and its time again. A kept version
+/// is copied.
 fn step_of(file: &TrashedFile, put_at: u64, replaces: Option<SegmentId>) -> Step {
     let TrashedFile { path, root, bytes, labels, tier, .. } = file.clone();
     let version = BucketVersion { path, id: (0, 0), root, bytes, labels };
-    Step::put_again(version, FirstPut { at: UnixNanos(put_at), tier }, replaces)
+    let step = Step::put_again(version.clone(), FirstPut { at: UnixNanos(put_at), tier }, replaces);
+    let kept = file.kept_as.as_deref().and_then(SegmentId::parse).zip(bucket_of(&file.path));
+    let Some((id, bucket)) = kept else { return step };
+    let source = BucketVersion { path: kept_path(bucket, id), id: (id.index.0, id.ordinal), ..version };
+    Step { wanted: Some(source), is_copy: true, ..step }
 }
 
 /// Returns whether a single file of a batch may cause an error.

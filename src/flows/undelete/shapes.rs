@@ -6,6 +6,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
+use super::kept;
 use super::selection::TrashSelection;
 use super::source::{PENDING_PAUSE, PENDING_TIME, Pieces, TrashSource};
 use crate::base::ids::ShardId;
@@ -83,7 +84,8 @@ fn list<S: TrashSource + ?Sized>(
             page.files.into_iter().filter(|file| is_outline(file) && file.cause == TrashCause::Deleted),
         );
         skipped.extend(page.unasked.iter().map(|unasked| unasked.node));
-        after = page.next;
+        // No kept version is an outline.
+        after = page.next.filter(|position| !position.starts_with(kept::POSITION));
         if after.is_none() {
             return Ok(all);
         }

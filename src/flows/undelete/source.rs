@@ -6,6 +6,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::kept;
 use super::selection::TrashSelection;
 use super::shapes::{deleted_shapes, is_outline, place_shapes};
 use crate::base::error::{Error, ErrorKind};
@@ -82,8 +83,13 @@ pub trait TrashSource {
             all.files
                 .extend(page.files.into_iter().filter(|file| selection.selects(file) && !is_outline(file)));
             all.unasked.extend(page.unasked);
-            (all.next, all.watched_by, all.shards) = (page.next, page.watched_by, page.shards);
+            // Only the pages of notes tell the watchers.
+            if !all.next.is_some_and(|position| position.starts_with(kept::POSITION)) {
+                all.watched_by = page.watched_by;
+            }
+            (all.next, all.shards) = (page.next, page.shards);
             if all.next.is_none() {
+                kept::drop_doubles(&mut all.files);
                 return Ok(all);
             }
         }
@@ -216,6 +222,7 @@ fn from_any_node<'a, T>(
     }
     // The path may have the content all the same.
     attempt(&mut io::empty()).map_err(|_| match file.pending {
+        true if file.kept_as.is_some() => Error::new(ErrorKind::Unavailable, kept::UNHELD),
         true => Error::new(ErrorKind::Unavailable, "readers still hold the file; repeat the restore later"),
         false => Error::new(
             ErrorKind::NotFound,

@@ -5,6 +5,7 @@ pub(crate) mod change;
 pub(crate) mod events;
 pub(crate) mod find;
 pub(crate) mod health;
+pub(crate) mod kept;
 pub(crate) mod read;
 pub(crate) mod tail;
 pub(crate) mod trash;

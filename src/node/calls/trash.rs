@@ -1,10 +1,15 @@
 //! Questions about a member's trash, and the pages that answer them. docs/internals/formats.md has the layouts.
 
+use super::kept::{KeptPage, read_kept};
 use crate::base::ids::{Digest, LogIndex, SegmentId, ShardId};
 use crate::base::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
 use crate::node::state::core_node::CoreNode;
+use crate::node::state::request::{Request, ask_shard};
+use crate::shard::Shard;
+use crate::shard::types::error::LocateError;
 use crate::shard::types::trash::TrashError;
 use crate::store::segment::{SegmentVersion, TrashNote, TrashState};
+use crate::uring::{Errno, MailSender};
 
 /// Question about the trash of one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,6 +18,8 @@ pub(crate) enum TrashQuestion {
     List(ShardId, Option<SegmentVersion>),
     /// Asks for up to one chunk of a file, from an offset. The answer is its bytes.
     Read(ShardId, SegmentVersion, u64),
+    /// Asks for the kept versions after an id, or for the first ones. The answer is a `KeptPage`.
+    Kept(ShardId, Option<SegmentId>),
 }
 
 /// Some notes of one node, in the order of their versions.
@@ -33,6 +40,9 @@ impl TrashQuestion {
             Self::List(shard, None) => (0_u32, shard, none, 0),
             Self::List(shard, Some(after)) => (1, shard, after, 0),
             Self::Read(shard, version, offset) => (2, shard, version, offset),
+            Self::Kept(shard, after) => {
+                (3, shard, SegmentVersion { id: after.unwrap_or_default(), ..none }, 0)
+            }
         };
         let words = [kind, shard.0, id.ordinal].map(u32::to_le_bytes);
         [words.as_flattened(), &id.index.0.to_le_bytes(), &offset.to_le_bytes(), &root.0].concat()
@@ -48,6 +58,7 @@ impl TrashQuestion {
             0 => Some(Self::List(shard, None)),
             1 => Some(Self::List(shard, Some(version))),
             2 => Some(Self::Read(shard, version, number(20)?)),
+            3 => Some(Self::Kept(shard, Some(id).filter(|id| *id != SegmentId::default()))),
             _ => None,
         }
     }
@@ -80,10 +91,36 @@ pub(crate) async fn answer_question(node: &CoreNode, question: &[u8]) -> Result<
     match TrashQuestion::decode(question).ok_or_else(|| TrashError::failed("the question is not valid"))? {
         TrashQuestion::List(shard, after) => Ok(page(node, shard, after).encode()),
         TrashQuestion::Read(shard, version, offset) => {
-            let trash = node.trash.as_ref().ok_or_else(|| TrashError::failed("the node has no trash"))?;
-            trash.read(shard, version, offset).await.map_err(TrashError::failed)
+            let trashed = match &node.trash {
+                Some(trash) => trash.read(shard, version, offset).await,
+                None => Err(Errno::NOT_FOUND),
+            };
+            if trashed != Err(Errno::NOT_FOUND) {
+                return trashed.map_err(TrashError::failed);
+            }
+            let read = async move |shard: &Shard| read_kept(shard, version.root, offset).await;
+            match ask_shard(core_of(node, shard)?, shard, read).await {
+                Err(LocateError::NotFound | LocateError::Elsewhere(_)) => {
+                    Err(TrashError::failed(Errno::NOT_FOUND))
+                }
+                read => read.map_err(TrashError::failed),
+            }
+        }
+        TrashQuestion::Kept(shard, after) => {
+            let list = async move |shard: &Shard| Ok(KeptPage::of(shard, after).encode());
+            match ask_shard(core_of(node, shard)?, shard, list).await {
+                Err(LocateError::Elsewhere(_)) => Ok(KeptPage::default().encode()),
+                page => page.map_err(TrashError::failed),
+            }
         }
     }
+}
+
+fn core_of(node: &CoreNode, shard: ShardId) -> Result<&MailSender<Request>, TrashError> {
+    let config = &node.parts.config;
+    let core =
+        (shard.0 < config.shards).then(|| &node.parts.cores[usize::from(config.core_of(shard.group()))]);
+    core.ok_or_else(|| TrashError::failed("there is no such shard"))
 }
 
 fn page(node: &CoreNode, shard: ShardId, after: Option<SegmentVersion>) -> Page {
@@ -113,7 +150,8 @@ mod tests {
             SegmentVersion { id: SegmentId { index: LogIndex(9), ordinal: 3 }, root: Digest([7; 32]) };
         let shard = ShardId(5);
         let lists = [None, Some(version)].map(|after| TrashQuestion::List(shard, after));
-        for question in lists.into_iter().chain([TrashQuestion::Read(shard, version, 1 << 40)]) {
+        let kept = [None, Some(version.id)].map(|after| TrashQuestion::Kept(shard, after));
+        for question in lists.into_iter().chain(kept).chain([TrashQuestion::Read(shard, version, 1 << 40)]) {
             let bytes = question.encode();
             assert_eq!(TrashQuestion::decode(&bytes), Some(question));
             assert!((0..bytes.len()).all(|end| TrashQuestion::decode(&bytes[..end]).is_none()));

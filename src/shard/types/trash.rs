@@ -41,6 +41,10 @@ pub struct TrashedFile {
     pub nodes: Vec<u64>,
     /// Whether some node is still to move the file to its trash.
     pub pending: bool,
+    /// Id under which the manifest keeps the file, if it is an earlier version of a key. `nodes` then has the holders
+    /// that store it, and it is pending while none does.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    pub kept_as: Option<String>,
 }
 
 /// Files in the trashes of all members that have answered.
@@ -49,7 +53,7 @@ pub struct TrashedFile {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct TrashListing {
-    /// Files in the order of their segments' ids.
+    /// Files in the order of their segments' ids. The kept versions of keys follow, in the order of their removal.
     pub files: Vec<TrashedFile>,
     /// Position after a page. `None` at the end.
     pub next: Option<String>,

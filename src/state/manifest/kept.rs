@@ -48,7 +48,7 @@ pub(super) fn can_have_past(bucket: &str) -> bool {
 }
 
 /// Returns the path of a version. The paths of a bucket sort as their ids do.
-pub(super) fn path_of(bucket: &str, id: SegmentId) -> String {
+pub(crate) fn path_of(bucket: &str, id: SegmentId) -> String {
     format!("{VERSIONS_PREFIX}{bucket}{SEPARATOR}{:020}.{:05}", id.index.0, id.ordinal)
 }
 

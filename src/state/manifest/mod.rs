@@ -69,6 +69,7 @@ pub use format::SNAPSHOT_VERSION;
 pub use growing::{CommandV10, GrowingFile, Opener, Opening, Ticket, Voters};
 pub use inline::{CommandV7, InlineFile};
 pub use install::{Installer, SnapshotError};
+pub(crate) use kept::path_of as kept_path;
 pub use kept::{Kept, VERSIONS_PREFIX};
 pub use objects::{CommandV13, RENAME_REASON};
 pub use outcome::{Outcome, Reason, Refusal};

@@ -37,7 +37,7 @@ pub enum CommandV20 {
     },
     /// Raises the horizon of a bucket to this entry, whatever its promise and its holds say.
     Erase {
-        /// Name of the bucket.
+        /// Name of the bucket. With an empty one, the entry only has the replicas purge their files.
         bucket: String,
     },
 }

@@ -56,6 +56,11 @@ impl Inventory {
         held.map(|(record, _)| record.id)
     }
 
+    /// Returns a page of the recorded segments after an id, whether they are held or suspect.
+    pub(crate) fn recorded_after(&self, after: Option<SegmentId>) -> Vec<SegmentId> {
+        self.table().after(after).take(PAGE_ENTRIES_MAX).map(|(record, _)| record.id).collect()
+    }
+
     /// Returns the last recorded segment, and the number of records. `None` if there are none.
     #[must_use]
     pub fn last_and_count(&self) -> Option<(SegmentId, u64)> {
@@ -100,6 +105,11 @@ impl Inventory {
     pub fn has_content(&self, root: Digest, len: u64) -> bool {
         let table = self.table();
         table.with_root(root).any(|record| record.len == len && record.owner == Ownership::Ours)
+    }
+
+    /// Returns the first result of a function for the held segments with this root.
+    pub(crate) fn find_with_root<T>(&self, root: Digest, look: impl Fn(SegmentId) -> Option<T>) -> Option<T> {
+        self.table().with_root(root).find_map(|record| look(record.id))
     }
 
     /// Returns the segments whose files are gone or have changed.

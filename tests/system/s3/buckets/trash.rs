@@ -1,5 +1,7 @@
 //! Regression tests of `ringway trash` with buckets.
 
+use serde_json::json;
+
 use super::calls::moment;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
@@ -20,6 +22,55 @@ fn slow_a_key_returns_with_its_bucket_from_any_shard() {
         store.told(1, &format!("trash restore {bucket}"));
         assert!(store.keys(1, bucket) == Some(before));
     }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_each_version_is_listed_once_and_returns_with_its_time_or_as_a_copy() {
+    let store = Store::found(3, "1");
+    let (before, _) = store.fill(1, "lake");
+    let modified = || store.done(2, "HEAD /lake/t/middle", b"").header("last-modified").map(str::to_owned);
+    let put_at = modified();
+    store.spoil(1, "lake");
+    let listed = store.fleet.wait_some("all holders have the versions", |_| {
+        let files = store.told(3, "trash list lake")["files"].as_array()?.clone();
+        files.iter().all(|file| file["nodes"] == json!([3, 1, 2])).then_some(files)
+    });
+    let mut told = Vec::from_iter(listed.iter().map(|file| json!([file["path"], file["cause"]]).to_string()));
+    told.sort();
+    let expected =
+        [("empty", "deleted"), ("small", "replaced"), ("t/large", "replaced"), ("t/middle", "deleted")];
+    assert_eq!(told, expected.map(|(key, cause)| json!([format!("lake/{key}"), cause]).to_string()));
+
+    let out = store.fleet.root.join("out");
+    store.told(2, &format!("trash restore lake/t/large lake/empty --to {}", out.display()));
+    assert!(std::fs::read(out.join("shard-0000/lake/t/large")).ok().as_ref() == Some(&before["t/large"].0));
+    assert_eq!(store.told(2, "trash restore lake")["restored"], 2);
+    assert_eq!(store.told(3, "trash restore lake")["present"], 2);
+    assert_eq!(modified(), put_at);
+    let small = listed.iter().find(|file| file["path"] == "lake/small").expect("it is listed");
+    let restore = format!("trash restore --segment {}", small["segment"].as_str().expect("an id"));
+    exited(&store.run(1, &restore), 1);
+    store.told(1, &format!("{restore} --overwrite"));
+    let now = store.keys(3, "lake").expect("it exists");
+    assert!(["empty", "small", "t/middle"].iter().all(|key| now[*key] == before[*key]));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_versions_of_several_buckets_fill_several_pages() {
+    let store = Store::found(1, "1");
+    let keys = String::from_iter((0..600).map(|key| format!("<Object><Key>{key}</Key></Object>")));
+    for bucket in ["one", "two"] {
+        store.done(1, &format!("PUT /{bucket}"), b"");
+        (0..600).for_each(|key| store.put(1, &format!("{bucket}/{key}"), key, 1));
+        store.done(1, &format!("POST /{bucket}?delete="), format!("<Delete>{keys}</Delete>").as_bytes());
+    }
+    assert_eq!(store.told(1, "trash list")["files"].as_array().map(Vec::len), Some(1200));
+    assert_eq!(store.told(1, "trash restore two")["restored"], 600);
+    assert_eq!(store.row(1, "two")["objects"], 600);
 }
 
 #[cfg(feature = "all-tests")]
