@@ -121,8 +121,9 @@ fn set(shard: &Shard, bucket: &str, label: &str, value: Option<u64>) -> Result<b
         } else if before == value {
             return Ok(false);
         }
+        // A shorter time is what frees a full disk.
         let batch = || {
-            let batch = Batch::new().require(unchanged.clone());
+            let batch = Batch::new().using_reserve().require(unchanged.clone());
             let batch = if labels.is_empty() { batch.delete(&path) } else { batch.put(&path, "") };
             labels.iter().fold(batch, |batch, (name, value)| batch.label(name, value))
         };

@@ -2,7 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ringway::admin::trash::TrashSelection;
+use ringway::admin::trash::{TrashSelection, TrashedFile};
+use ringway::internal::buckets::BUCKET_RECORDS;
 
 use crate::cli::client::endpoint::Endpoint;
 use crate::cli::files::trash::trashed;
@@ -40,26 +41,39 @@ pub(super) fn loss_by_keeping(
     };
     let of_nodes = endpoint.get::<routes::Status>()?.trash.keep_seconds;
     let seconds = keep.unwrap_or(of_nodes);
+    let gives_promise_up = keep.is_none() && row.keep_seconds.is_some_and(|before| before > 0);
     // The time of another node may be longer than that of this one, so only the bucket's own time is compared.
-    if keep == row.keep_seconds || row.keep_seconds.is_some_and(|before| before <= seconds) {
+    if keep == row.keep_seconds
+        || (!gives_promise_up && row.keep_seconds.is_some_and(|before| before <= seconds))
+    {
         return Ok(None);
     }
     let mut selection = TrashSelection::default();
     selection.paths.insert(bucket.to_owned());
-    let mut trash = trashed(endpoint, row.shard, &selection)?;
+    selection.paths.insert(format!("{BUCKET_RECORDS}{bucket}"));
+    let trash = trashed(endpoint, row.shard, &selection)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    trash.files.retain(|file| {
-        (file.pending || !file.nodes.is_empty())
-            && file.removed_at.saturating_add(seconds) <= now + SOON_SECONDS
-    });
+    let (dropped, others): (Vec<_>, Vec<_>) = trash
+        .files
+        .iter()
+        .filter(|file| file.pending || !file.nodes.is_empty())
+        .partition(|file| file.removed_at.saturating_add(seconds) <= now + SOON_SECONDS);
     let time = if seconds == 0 { "no time".to_owned() } else { in_words(seconds) };
-    let what = if trash.files.is_empty() {
-        let is_shorter = seconds < row.keep_seconds.unwrap_or(of_nodes);
-        let Some(silent) = trash.unasked.first().filter(|_| is_shorter) else { return Ok(None) };
-        format!("the older ones on node {}, which does not answer,", silent.node)
-    } else {
-        let size = bytes(trash.files.iter().map(|file| file.bytes).sum());
-        format!("{} of {size}", count(trash.files.len() as u64, "version"))
-    };
-    Ok(Some(format!("this keeps the versions of bucket {bucket} for {time}, and drops {what} for good")))
+    let drops =
+        |what| format!("this keeps the versions of bucket {bucket} for {time}, and drops {what} for good");
+    let is_shorter = seconds < row.keep_seconds.unwrap_or(of_nodes);
+    let silent = trash.unasked.first().filter(|_| is_shorter);
+    let of_silent =
+        silent.map(|silent| format!("the older ones on node {}, which does not answer,", silent.node));
+    let exposed = amount(&others).filter(|_| gives_promise_up).map(|what| {
+        format!("this ends the promise of bucket {bucket}, so {what} may give way to writes at any time")
+    });
+    let losses = Vec::from_iter(amount(&dropped).or(of_silent).map(drops).into_iter().chain(exposed));
+    Ok((!losses.is_empty()).then(|| losses.join("; ")))
+}
+
+/// Returns the number and the size of some versions, unless there are none.
+fn amount(files: &[&TrashedFile]) -> Option<String> {
+    let size = bytes(files.iter().map(|file| file.bytes).sum());
+    (!files.is_empty()).then(|| format!("{} of {size}", count(files.len() as u64, "version")))
 }
