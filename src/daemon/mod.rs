@@ -61,7 +61,7 @@ pub use admin::routes;
 pub use admin::segments::SegmentsQuery;
 pub use admin::status::{MembersReport, StatusReport};
 pub use admin::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
-pub use admin::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
+pub use admin::trash::{TrashContentBody, TrashEmptied, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 pub use admin::views::{ViewBody, ViewPage, ViewRow};
 pub use config::changeable::TlsFiles;
 pub use config::file::{Cores, FileError, NodeFile, Registering};

@@ -13,12 +13,14 @@
 //! describes the core, `observe` logs changes, and `generation` stops a node that a recovery has left behind.
 //! `later_generation` asks for such a recovery at the start. `ready` founds or finds the cluster for an embedder.
 //! `fitness` has the facts for load balancers, and `hung_disk` acts on a disk that does not answer. `migrate`
-//! lifts old data.
+//! lifts old data, and `erasure` has the node's own part in erasing a bucket's past.
 
 mod accept;
 pub(crate) mod access;
 pub(crate) mod calls;
 pub(crate) mod control;
+#[cfg(feature = "server")]
+pub(crate) mod erasure;
 pub(crate) mod fitness;
 mod generation;
 pub(crate) mod host;

@@ -67,8 +67,8 @@ pub use record::REQUEST_LOG;
 pub use rules::{CertificateFiles, Key, Keys, Rules, Settings, Tls};
 pub use server::{Server, return_memory_by};
 pub(crate) use wire::expiry::{ExpiryRule, ExpiryRules};
-pub(crate) use wire::names::record_of;
 pub use wire::names::{check_bucket, key_of};
+pub(crate) use wire::names::{path_of, record_of};
 
 /// Released target of the log events of this folder.
 pub(crate) const LOG_TARGET: &str = "ringway::daemon::s3";

@@ -18,6 +18,7 @@ use crate::raft::{Group, Hook};
 use crate::shard::buckets::Buckets;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
+use crate::shard::erasure::Erasure;
 use crate::shard::events::{Events, open_events};
 use crate::shard::growing::Tails;
 use crate::shard::health::{Health, load_times};
@@ -98,6 +99,7 @@ impl Shard {
             Parts {
                 uploads: Rc::new(Uploads::new(&replica, &proposals)),
                 buckets: Rc::new(Buckets::new(&replica, &proposals, past_rules)),
+                erasure: Rc::new(Erasure::new(&replica, &proposals, &replication, &events, &readers)),
                 replica,
                 proposals,
                 tails,
@@ -163,6 +165,7 @@ impl Shard {
         replication.begin_tasks();
         replica.spawn(Priority::Bulk, self.clone().review_forever());
         self.health.begin_tasks();
+        self.erasure.follow(&replica.manifest());
         if !replica.store.pins.knows_pins() {
             replica.spawn(Priority::Bulk, Rc::clone(replication).remove_left_pins());
         }

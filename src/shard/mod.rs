@@ -22,6 +22,7 @@
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
 //! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
 //! | `buckets` | counts the keys of each bucket, and keeps its past within the budget of the voters |
+//! | `erasure` | erases the past of a bucket, and then purges the log and the other files |
 //! | `registrar` | a durable queue of changes, for engines that cannot wait for a commit |
 //!
 //! The files beside the folders join the parts. `lifecycle` builds `parts` from `options`, and starts and stops them.
@@ -31,6 +32,7 @@ mod announce;
 pub(crate) mod buckets;
 mod commits;
 mod copies;
+mod erasure;
 mod events;
 pub(crate) mod growing;
 mod health;

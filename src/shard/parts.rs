@@ -13,6 +13,7 @@ use crate::raft::Group;
 use crate::shard::buckets::Buckets;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
+use crate::shard::erasure::Erasure;
 use crate::shard::events::Events;
 use crate::shard::growing::{TAIL_LABEL, Tails};
 use crate::shard::health::Health;
@@ -62,6 +63,8 @@ pub struct Parts {
     pub uploads: Rc<Uploads>,
     /// Sizes of the buckets.
     pub buckets: Rc<Buckets>,
+    /// Erasures of the buckets' past.
+    pub erasure: Rc<Erasure>,
     /// Durable queue of changes, which the start opens.
     pub(super) registrar: OnceCell<Rc<Registrar>>,
     /// Write admission of the device that has the queue.

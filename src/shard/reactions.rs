@@ -26,6 +26,7 @@ impl Shard {
                 self.buckets.note_applied(index);
                 self.uploads.note(&effect.changes, state);
                 self.fence_applied(state, false);
+                self.erasure.follow(state);
                 self.objects.hidden.watch(effect.changes.came());
                 self.replica.dates.note(state);
                 if state.switched().is_none() {
@@ -57,6 +58,7 @@ impl Shard {
                 self.tails.entries_skipped(state.applied());
                 self.replication.derive_soon();
                 self.fence_applied(state, true);
+                self.erasure.follow(state);
             }
         }
         self.events.report_held_back();

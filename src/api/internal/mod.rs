@@ -136,5 +136,6 @@ pub mod buckets {
         BucketNote, BucketRoom, BucketVersion, Horizon, KeptPage, KeptPast, KeptVersion, LiveBucket,
         LivePage, NotePage, ShardBuckets, TrashedBucket,
     };
+    pub use crate::shard::types::erasure::{ErasureScope, ErasureStep, ScopePast};
     pub use crate::store::blocking::digests::RootHasher;
 }

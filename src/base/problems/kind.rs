@@ -138,7 +138,8 @@ kinds! {
     /// and fetching pauses.
     DiskFull = "disk_full" Degraded after 0,
     /// This node keeps a copy that it should give up, because the other nodes lack some of its files, or a reader has
-    /// one pinned. Or the drafts of interrupted puts stay, because the shard takes no entry.
+    /// one pinned. Or the drafts of interrupted puts stay, because the shard takes no entry. Or the node cannot
+    /// finish an erasure.
     CopyKept = "copy_kept" Notice after 5,
     /// Voters lack a growing file, and a change of voters waits for it. Or most voters lack one of this node's engine.
     GrowingFileBehind = "growing_file_behind" Degraded after 5,

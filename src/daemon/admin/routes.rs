@@ -28,7 +28,6 @@ use crate::shard::types::health::ScrubReport;
 use crate::shard::types::placement::PlacementReport;
 use crate::shard::types::recovery::ShardRecovery;
 use crate::shard::types::trash::{TrashListing, TrashRestored};
-use crate::store::segment::TrashStatus;
 use crate::uring::block_on;
 
 declare! {
@@ -223,8 +222,8 @@ declare! {
     RestoreTrash: Post "/v1/trash/restore", trash::TrashRestoreBody => TrashRestored, Full, Repeatable,
         Chosen(trash::other_writer, |local, body| trash::restore(local.engine, &body));
 
-    /// Removes the files in this node's trash. The answer has their number and their space, and 0 in its other fields.
-    EmptyTrash: Post "/v1/trash/empty", trash::TrashEmptyBody => TrashStatus, Full, Once,
+    /// Removes the files in this node's trash. The answer has their number and their space, and 0 in the other numbers.
+    EmptyTrash: Post "/v1/trash/empty", trash::TrashEmptyBody => trash::TrashEmptied, Full, Once,
         Here(|call, body| trash::empty(call.engine, &body));
 
     /// Makes a bucket, or sets its quota or its time in the trash.
@@ -239,6 +238,11 @@ declare! {
     /// be repeated. The restore pauses after 3 s without a request, and ends after ten minutes without one.
     RestoreBucket: Post "/v1/buckets/restore", buckets::RestoreStep => buckets::RestoreProgress, Full, Repeatable,
         Here(|call, body| buckets::step(call.engine, body));
+
+    /// [Erases the past](../operation.md#erase-a-key-for-good) of a bucket or of one key, and returns the members that
+    /// have confirmed it so far. Answers 404 if the cluster has never had the bucket.
+    ForgetBucket: Post "/v1/buckets/forget", buckets::ForgetBody => buckets::Forgotten, Full, Repeatable,
+        Here(|call, body| buckets::forget(call.engine, body));
 
     /// Makes another member the leader of a group.
     TransferLeader: Post "/v1/transfer-leader", members::TransferBody => Empty, Full, Repeatable,

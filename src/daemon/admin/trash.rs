@@ -66,6 +66,18 @@ pub struct TrashEmptyBody {
     pub shard: Option<u32>,
 }
 
+/// Files that have left this node's trash, and the past that no trash has.
+#[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TrashEmptied {
+    /// Number and space of the files. The other fields are 0.
+    #[serde(flatten)]
+    pub gone: TrashStatus,
+    /// Buckets whose earlier versions stay, up to 100 of each shard. `POST /v1/buckets/forget` erases them.
+    #[serde(default)]
+    pub buckets_with_past: Vec<String>,
+}
+
 pub(super) fn list(engine: &Engine, args: &TrashListBody) -> Result<TrashListing, Refusal> {
     engine.trash_page(known(engine, args.shard)?, args.after.as_deref(), &args.skipped).map_err(refused)
 }
@@ -77,9 +89,10 @@ pub(super) fn content(engine: &Engine, args: &TrashContentBody) -> Result<Bytes,
     read.map(Bytes::from).map_err(refused)
 }
 
-pub(super) fn empty(engine: &Engine, args: &TrashEmptyBody) -> Result<TrashStatus, Refusal> {
+pub(super) fn empty(engine: &Engine, args: &TrashEmptyBody) -> Result<TrashEmptied, Refusal> {
     let shard = args.shard.map(|shard| known(engine, shard)).transpose()?;
-    engine.admin().empty_trash(shard).wait().map_err(refused)
+    let gone = engine.admin().empty_trash(shard).wait().map_err(refused)?;
+    Ok(TrashEmptied { gone, buckets_with_past: buckets::with_past(engine, args.shard) })
 }
 
 /// Returns the other node that restores into a shard. One with buckets has no engine, so any writer will do.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::{self, BucketChange};
 use super::messages::RestoreStep;
-use super::{job, list};
+use super::{forget, job, list};
 use crate::base::buckets::place_of;
 use crate::base::ids::{Nanos, NodeId, ShardId, UnixNanos};
 use crate::daemon::clock::since_epoch;
@@ -19,6 +19,7 @@ use crate::handles::repeat::repeat;
 use crate::handles::shard::Shard;
 use crate::s3;
 use crate::shard::types::buckets::VersionId;
+use crate::shard::types::erasure::ErasureScope;
 use crate::shard::types::error::LocateError;
 use crate::uring::block_on;
 
@@ -61,6 +62,12 @@ pub(super) enum Question {
     Room { shard: u32, bucket: String },
     /// Lets the writer of a shard make or set a bucket.
     Change { shard: u32, change: BucketChange },
+    /// Lets a holder erase kept versions, or count them. The answer is a `ScopePast`, or null for an unknown bucket.
+    Forget { shard: u32, scope: ErasureScope, dry_run: bool },
+    /// Lets a member do its own part of the erasure at an index, or count its trash. The answer is a `NodeErasure`.
+    Erase { shard: u32, scope: ErasureScope, index: Option<u64> },
+    /// Asks for the names of buckets with kept versions.
+    WithPast { shard: Option<u32> },
     /// Takes a step of a restore.
     Restore(RestoreStep),
     /// Asks for the time of the member's clock, in seconds since 1970.
@@ -166,12 +173,15 @@ fn send<'a>(engine: &'a Engine, node: NodeId, question: &'a Question) -> Pending
         | Question::Notes { .. }
         | Question::Hold { .. }
         | Question::Room { .. }
+        | Question::Erase { .. }
+        | Question::WithPast { .. }
         | Question::Clock => BRIEF_TIME,
         Question::Live { .. }
         | Question::Kept { .. }
         | Question::HoldPast { .. }
         | Question::Read { .. }
         | Question::Change { .. }
+        | Question::Forget { .. }
         | Question::Restore(_) => ANSWER_TIME,
     };
     let body = serde_json::to_string(question).expect("plain values serialise");
@@ -231,6 +241,13 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
         Question::Change { shard, change } => {
             encode(change::perform(engine, &handle(engine, *shard)?, change)?)
         }
+        Question::Forget { shard, scope, dry_run } => {
+            encode(forget::in_manifest(engine, *shard, scope.clone(), *dry_run)?)
+        }
+        Question::Erase { shard, scope, index } => {
+            encode(forget::on_this_node(engine, *shard, scope.clone(), *index)?)
+        }
+        Question::WithPast { shard } => encode(forget::with_past_here(engine, *shard)),
         Question::Restore(step) => encode(job::step_here(engine, step)?),
         Question::Clock => encode(since_epoch().as_secs()),
     }

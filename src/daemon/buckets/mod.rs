@@ -1,7 +1,7 @@
 //! Buckets for an operator: their list, their creation and settings, and their restores (decision D46).
 //!
 //! `members` asks the other nodes, and answers them. `list` joins their figures, and `change` makes and sets a bucket.
-//! `expiry` deletes what is `due` by the rules of a bucket.
+//! `expiry` deletes what is `due` by the rules of a bucket, and `forget` erases its past.
 //!
 //! A restore runs on a node that may write its target, while the command asks for its progress:
 //! 1. `job` has the restores of this node, and `messages` what they exchange with the command.
@@ -15,6 +15,7 @@ mod change;
 mod contents;
 mod due;
 mod expiry;
+mod forget;
 mod hold;
 mod job;
 mod list;
@@ -28,6 +29,8 @@ mod wanted;
 
 pub use change::{BucketChange, BucketChanged, change};
 pub use expiry::expire;
+pub(crate) use forget::with_past;
+pub use forget::{ForgetBody, Forgotten, Unconfirmed, forget};
 pub use job::step;
 pub use list::{BucketList, BucketRow, list};
 pub(crate) use list::{of_members, of_this_node};

@@ -4,7 +4,7 @@
 //! that are placed on this node, and lets `delete` remove the others. `switch` brings the files of a recovered shard
 //! into its latest generation. `store` reaches the segments of a shard that is not open.
 
-mod delete;
+pub(super) mod delete;
 pub(super) mod follow;
 pub(super) mod open;
 pub(super) mod place;

@@ -125,7 +125,8 @@ impl Events {
         let mut is_first = true;
         let reporter = self.replica.problems.reporter();
         while !self.is_last() {
-            let is_due = || (is_first || self.log.borrow().is_unwritten() || self.is_last()).then_some(());
+            let has_work = || self.log.borrow().is_unwritten() || self.log.borrow().is_broken();
+            let is_due = || (is_first || has_work() || self.is_last()).then_some(());
             let done = match timeout(EVENTS_SYNC_INTERVAL, self.replica.changed.until(is_due)).await {
                 Ok(()) => self.write_events(false).await,
                 Err(_) => self.write_progress().await,

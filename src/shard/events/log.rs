@@ -233,6 +233,12 @@ impl EventLog {
         self.broken = true;
     }
 
+    /// Drops all events so far. Only a consumer that has not got them all meets a gap.
+    pub fn drop_all(&mut self) {
+        self.latest.clear();
+        self.broken = true;
+    }
+
     /// Returns whether changes were held back whose events can be emitted now.
     pub fn has_held_back(&self) -> bool {
         !self.progress.is_behind() && !self.later.is_empty()

@@ -112,6 +112,14 @@ impl Readers {
         }
     }
 
+    /// Returns whether the stored version names a segment that is no longer kept, and is about to be replaced.
+    pub(crate) fn has_stale_record(&self) -> bool {
+        let stored = self.stored.borrow();
+        let mut ids = stored.iter().flatten().flat_map(|(_, ids)| ids);
+        let versions = self.versions.borrow();
+        versions.index().is_some() && ids.any(|id| !versions.keeps(*id))
+    }
+
     /// Stores the readable version if the manifest is ahead of it, or if a stored one is out of date.
     pub(super) async fn store_readable(&self) {
         if !self.replica.gate.is_open() {

@@ -4,6 +4,7 @@
 //! One task watches all segments that wait, and a bounded number of workers remove the free ones. So a deletion of any
 //! size takes few tasks and descriptors, and a segment that has to stay delays no other.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::state::{Removal, Replication, ReplicationEvent};
@@ -175,6 +176,34 @@ impl Replication {
     /// Returns the number of removals that are not complete.
     pub(crate) fn removals_left(&self) -> u64 {
         self.removals.all.borrow().len() as u64
+    }
+
+    /// Returns the segments that may have a file here although the inventory has no record of it.
+    pub(crate) fn unrecorded(&self) -> BTreeSet<SegmentId> {
+        let store = &self.replica.store;
+        let mut ids = self.removals.all.borrow().clone();
+        ids.extend(store.inventory.kept().into_iter().chain(store.inventory.unfinished()));
+        ids.extend(store.staging.staged().into_iter().map(|version| version.id));
+        ids.extend(
+            self.rescues.borrow().keys().chain(&*self.in_round.borrow()).chain(&*self.pinning.borrow()),
+        );
+        ids.extend(self.awaited.borrow().active.iter().chain(&*self.linking_now.borrow()));
+        ids
+    }
+
+    /// Returns whether the removal of a segment has begun, and is not complete.
+    pub(crate) fn is_leaving(&self, id: SegmentId) -> bool {
+        self.removals.all.borrow().contains(&id)
+    }
+
+    /// Returns whether a removed segment still has a file here, or is about to get one.
+    pub(crate) fn has_remains_of(&self, id: SegmentId) -> bool {
+        let store = &self.replica.store;
+        self.is_leaving(id)
+            || store.inventory.root_of(id).is_some()
+            || store.staging.has_any_staged(id)
+            || self.is_arriving(id)
+            || self.is_being_rescued(id)
     }
 
     /// Returns whether a worker is removing a segment's file just now.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::state::Replication;
 use crate::base::broken::{self, Broken};
-use crate::base::buckets::{BUCKET_RECORDS, bucket_of, is_bucket_state};
+use crate::base::buckets::{BUCKET_RECORDS, DELETED_BUCKET, bucket_of, is_bucket_state};
 use crate::base::ids::LogIndex;
 use crate::state::growing_rules::{LOG_TRIMMED, is_log_file};
 use crate::state::manifest::{Change, Changes, Entry, State};
@@ -154,11 +154,17 @@ pub(super) fn may_be_of_bucket(state: &State, path: Option<&str>) -> bool {
         let first = state.after_path(Some(BUCKET_RECORDS)).next();
         first.is_some_and(|first| first.path().as_str().starts_with(BUCKET_RECORDS))
             || state.buckets_with_past().next().is_some()
+            || state.labelled(DELETED_BUCKET, "", None).next().is_some()
     };
-    let has_past = |bucket| state.kept(bucket, None).next().is_some();
+    // The past of a deleted bucket may be erased, and its marker then is all that is left.
+    let has_left_traces = |bucket| {
+        state.kept(bucket, None).next().is_some()
+            || state.by_path(bucket).is_some_and(|marker| marker.label(DELETED_BUCKET).is_some())
+    };
     state.switched().is_some()
-        && path
-            .map_or_else(has_any, |path| is_in_bucket(state, path) || bucket_of(path).is_some_and(has_past))
+        && path.map_or_else(has_any, |path| {
+            is_in_bucket(state, path) || bucket_of(path).is_some_and(has_left_traces)
+        })
 }
 
 fn is_in_bucket(state: &State, path: &str) -> bool {

@@ -11,6 +11,7 @@ pub(crate) mod condition;
 pub(crate) mod content;
 pub(crate) mod copies;
 pub(crate) mod duties;
+pub(crate) mod erasure;
 pub(crate) mod error;
 pub(crate) mod event;
 pub(crate) mod health;

@@ -168,6 +168,8 @@ pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use step::Step;
 pub use store::{Parts, Store};
 pub(crate) use trash::fair_share;
+#[cfg(feature = "server")]
+pub(crate) use trash::{EarlierTimes, TrashedPaths};
 pub use trash::{
     Past, ShardTrash, TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState,
     TrashStatus,

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use crate::base::digest::Kernel;
 use crate::base::ids::{Digest, SegmentId};
+use crate::uring::Errno;
 
 use super::base::Base;
 use super::custody::Custody;
@@ -116,6 +117,16 @@ impl Store {
             self.removal.remove(id).await?;
         }
         self.drafts.remove_all_drafts().await
+    }
+
+    /// Makes the removals of private files durable. Other callers leave that to the next start, which repeats them.
+    pub(crate) async fn sync_private_removals(&self) -> Result<(), Errno> {
+        let folders =
+            [&self.staging.folder, &self.pins.folder, &self.private_files.folder, &self.digests.folder];
+        for folder in folders.into_iter().cloned().chain(self.drafts.dir().ok()) {
+            folder.sync().await?;
+        }
+        Ok(())
     }
 
     /// Returns whether this version of the segment is held and verified.

@@ -169,6 +169,14 @@ impl Drafts {
         self.table.borrow().ended().next().is_some()
     }
 
+    /// Returns a function that tells whether the drafts are gone that have outlived their streams by now.
+    pub(crate) fn watch_ended_drafts(&self) -> impl Fn() -> bool {
+        let table = self.table.borrow();
+        let ended =
+            Vec::from_iter(table.names().filter(|name| table.row(*name).is_some_and(|row| !row.has_stream)));
+        move || ended.iter().all(|name| self.table.borrow().row(*name).is_none())
+    }
+
     /// Returns whether only a sweep can free some draft.
     pub(crate) fn has_orphans(&self, applied: Applied) -> bool {
         self.table.borrow().ended().any(|row| row.promise.needs_sweep(applied))

@@ -49,6 +49,8 @@ struct Waiting {
     changes: Vec<Change>,
     /// Whether the table shows the changes already.
     are_shown: bool,
+    /// Whether the flush has to write a new file.
+    is_anew: bool,
     answer: OneshotSender<Result<(), DiskError>>,
 }
 
@@ -188,10 +190,29 @@ impl Inventory {
         if changes.is_empty() {
             return Ok(());
         }
+        self.join_flush(changes, are_shown, false).await
+    }
+
+    /// Replaces the file by one without the records of removed segments, which have their paths.
+    pub(crate) async fn write_anew(&self) -> Result<(), DiskError> {
+        // After a new file that has not fitted, nothing could be appended to the old one.
+        let bytes = self.0.log.borrow().end;
+        if self.0.folder.space().await.is_ok_and(|space| space.total > 0 && space.available < 2 * bytes) {
+            return Err(failed(Doing::Write, NEW)(Errno::NO_SPACE));
+        }
+        self.join_flush(Vec::new(), false, true).await
+    }
+
+    async fn join_flush(
+        &self,
+        changes: Vec<Change>,
+        are_shown: bool,
+        is_anew: bool,
+    ) -> Result<(), DiskError> {
         let (answer, receiver) = oneshot();
         let is_flushing = {
             let mut log = self.0.log.borrow_mut();
-            log.waiting.push(Waiting { changes, are_shown, answer });
+            log.waiting.push(Waiting { changes, are_shown, is_anew, answer });
             std::mem::replace(&mut log.flushing, true)
         };
         if !is_flushing {
@@ -372,6 +393,9 @@ async fn flush(inventory: Inventory) {
         if waiting.is_empty() {
             inventory.0.log.borrow_mut().flushing = false;
             return;
+        }
+        if waiting.iter().any(|one| one.is_anew) {
+            inventory.0.log.borrow_mut().file = None;
         }
         let mut changes = Vec::new();
         let mut are_shown = Vec::new();

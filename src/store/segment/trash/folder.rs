@@ -147,6 +147,14 @@ impl Trash {
         }
     }
 
+    /// Writes the notes of a shard anew, if the file may have notes that the table lacks.
+    #[cfg(feature = "server")]
+    pub(super) async fn write_distrusted_notes(&self, shard: ShardId) -> Result<(), DiskError> {
+        let _turn = self.0.writing.lock(shard).await;
+        let is_distrusted = self.index().lock().bins.get(&shard).is_some_and(|bin| bin.is_distrusted);
+        if is_distrusted { self.write_notes(shard).await } else { Ok(()) }
+    }
+
     /// Returns the table that all cores share.
     #[must_use]
     pub fn index(&self) -> &TrashIndex {

@@ -16,6 +16,8 @@
 
 mod buckets;
 mod clock;
+#[cfg(feature = "server")]
+mod erase;
 mod fields;
 mod folder;
 mod frames;
@@ -30,6 +32,8 @@ mod shared;
 mod shrink;
 mod surplus;
 
+#[cfg(feature = "server")]
+pub(crate) use erase::{EarlierTimes, TrashedPaths};
 pub use folder::{TRASH_FOLDER, Trash};
 pub use index::{TrashIndex, TrashState};
 pub use note::{Past, TrashCause, TrashNote};

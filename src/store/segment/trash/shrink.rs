@@ -173,7 +173,7 @@ impl Trash {
 
     /// Unlinks files that are sorted by shard. With `flush`, their space is free when the call ends. A file system with
     /// a journal counts it only after a commit, and the next look would drop more files.
-    async fn unlink(&self, files: &[(ShardId, SegmentVersion)], flush: bool) -> Result<(), Errno> {
+    pub(super) async fn unlink(&self, files: &[(ShardId, SegmentVersion)], flush: bool) -> Result<(), Errno> {
         let mut result = Ok(());
         for files in files.chunk_by(|one, other| one.0 == other.0) {
             match self.unlink_in(files[0].0, files, flush).await {

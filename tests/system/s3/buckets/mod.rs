@@ -9,6 +9,7 @@ pub mod calls;
 mod checker;
 mod commands;
 mod consent;
+mod forget;
 #[cfg(feature = "all-tests")]
 mod horizon;
 #[cfg(feature = "all-tests")]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::forget::{self, ForgetBucket};
 use super::keep::{in_largest_unit, in_words, loss_by_keeping};
 use super::restore::{self, RestoreBucket, bucket_name};
 use crate::cli::client::args::{ReadArgs, WriteArgs};
@@ -32,12 +33,14 @@ pub(crate) enum BucketCommand {
     Create(CreateBucket),
     /// Set the quota of a bucket, or the time for which it can be restored.
     ///
-    /// A quota counts keys and the parts of open uploads, and not the trash. A write beyond it gets 403
-    /// `QuotaExceeded`.
+    /// A quota counts keys and the parts of open uploads. A write beyond it gets 403 `QuotaExceeded`.
     ///
-    /// Within the time of `--keep`, the bucket's deleted and replaced versions give way only to a full disk and to
-    /// `trash.max_files`. A shorter time drops the older versions, and asks first. They stay while a restore from the
-    /// bucket runs, and for a day after one was interrupted.
+    /// `--keep` is a promise: within that time, no deleted or replaced version of the bucket gives way. These versions
+    /// count toward the quota, and the bucket's puts are refused when the disks run short. Without `--keep`, the
+    /// versions count for nothing, and give way to writes.
+    ///
+    /// A shorter time, `off` and `default` say which versions go or lose their promise, and ask first. They stay while
+    /// a restore from the bucket runs. The settings can be changed on a full disk.
     Set(SetBucket),
     /// Give a bucket the keys that it had at a time, or in a backup.
     ///
@@ -47,6 +50,12 @@ pub(crate) enum BucketCommand {
     /// of them writes meanwhile stays, and is named if the plan changes that key. An interrupted restore goes on when
     /// the command is repeated with the same time.
     Restore(RestoreBucket),
+    /// Erase the deleted and replaced versions of a bucket, or of one key, from every disk and log.
+    ///
+    /// The present keys stay, and so do backups. The command says what goes, and asks first. It overrides `--keep`, and
+    /// without `--key` it ends the restores from the bucket. It then waits until every node has confirmed that none of
+    /// its files has the versions, and names the other nodes with exit code 9. Repeat it for them later.
+    Forget(ForgetBucket),
 }
 
 /// `ringway bucket list`.
@@ -77,7 +86,7 @@ pub(crate) struct SetBucket {
     /// Name of the bucket.
     #[arg(value_parser = bucket_name)]
     name: String,
-    /// Time such as 12h or 7d. `off` keeps no trash, and `default` leaves it to each node's `[trash]`.
+    /// Time such as 12h or 7d. `off` keeps no versions. `default` promises nothing, and follows the nodes' `[trash]`.
     #[arg(long, value_name = "TIME", value_parser = keep, required_unless_present = "quota")]
     keep: Option<Keep>,
     /// Most bytes, such as 500GiB or 2TiB, or `off`.
@@ -96,6 +105,7 @@ pub(crate) fn run(command: BucketCommand, output: Output, quiet: bool) -> Result
         BucketCommand::List(args) => list(&args, output),
         BucketCommand::Create(args) => create(args, output),
         BucketCommand::Set(args) => set(args, output),
+        BucketCommand::Forget(args) => forget::run(&args, output),
         BucketCommand::Restore(args) => restore::run(&args, output, quiet),
     }
 }
@@ -194,8 +204,10 @@ fn write_settings(out: &mut dyn Write, args: &SetBucket) -> io::Result<()> {
     }
     match args.keep {
         None => Ok(()),
-        Some(Keep(None)) => writeln!(out, "bucket {name} keeps its versions as each node's [trash] says"),
-        Some(Keep(Some(0))) => writeln!(out, "bucket {name} keeps no trash"),
+        Some(Keep(None)) => {
+            writeln!(out, "bucket {name} promises nothing, and keeps its versions as the nodes' [trash] says")
+        }
+        Some(Keep(Some(0))) => writeln!(out, "bucket {name} keeps no earlier versions"),
         Some(Keep(Some(seconds))) => {
             writeln!(out, "bucket {name} keeps its versions for {}", in_words(seconds))
         }

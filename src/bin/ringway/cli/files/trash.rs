@@ -26,7 +26,7 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::moment;
 use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
 use crate::daemon::{
-    StatusReport, TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody, routes,
+    StatusReport, TrashContentBody, TrashEmptied, TrashEmptyBody, TrashListBody, TrashRestoreBody, routes,
 };
 
 /// Time to wait for a node that restores or empties. It answers when it has done all.
@@ -35,7 +35,7 @@ const WORK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Commands about the trash.
 #[derive(Subcommand, Debug)]
 pub(crate) enum TrashCommand {
-    /// List the files in the trashes of all nodes.
+    /// List the files in the trashes of all nodes, and the earlier versions of keys.
     List(Selected),
     /// Bring deleted files back into their shard, or copy them to a directory.
     ///
@@ -46,6 +46,8 @@ pub(crate) enum TrashCommand {
     /// repeated.
     Restore(RestoreTrash),
     /// Remove the files in the trash of one node for good.
+    ///
+    /// The earlier versions of keys stay, and the exit code is then 9. `ringway bucket forget` erases them.
     Empty(EmptyTrash),
 }
 
@@ -121,6 +123,7 @@ struct ShardRestored {
 struct Emptied {
     files: u64,
     bytes: u64,
+    buckets_with_past: Vec<String>,
 }
 
 /// Trashes of a cluster, as a node's admin endpoint shows them.
@@ -413,10 +416,18 @@ fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
     let endpoint = write_client_within(&args.node, WORK_TIMEOUT)?;
     args.consent.ask(|| loss_by_emptying(&endpoint, args.shard))?;
     let body = TrashEmptyBody { shard: args.shard };
-    let gone = endpoint.call::<routes::EmptyTrash>(&body)?;
-    print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
+    let TrashEmptied { gone, buckets_with_past } = endpoint.call::<routes::EmptyTrash>(&body)?;
+    let emptied = Emptied { files: gone.files, bytes: gone.bytes, buckets_with_past };
+    print(output, &emptied, |out| {
         writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
-    })
+    })?;
+    let [first, others @ ..] = &emptied.buckets_with_past[..] else { return Ok(()) };
+    let more = if others.is_empty() { "" } else { " and of others" };
+    let why = format!(
+        "the earlier versions of bucket {first}{more} are in no trash, and stay; \
+         `ringway bucket forget {first}` erases them on all nodes"
+    );
+    Err(Failure::new(Exit::Incomplete, why))
 }
 
 /// Says what the trash of a node has, of one shard or of all, unless that is nothing.
@@ -426,7 +437,7 @@ fn loss_by_emptying(endpoint: &Endpoint, shard: Option<u32>) -> Result<Option<St
         None => (trash.files, trash.bytes),
         Some(shard) => {
             let mut own = trashed(endpoint, shard, &TrashSelection::default())?.files;
-            own.retain(|file| file.nodes.contains(&status.node));
+            own.retain(|file| file.nodes.contains(&status.node) && file.kept_as.is_none());
             (own.len() as u64, own.iter().map(|file| file.bytes).sum())
         }
     };

@@ -1,0 +1,98 @@
+//! A node's own part in an erasure: its trash, and the confirmation that none of its files has the erased past.
+
+use std::path::Path;
+
+use crate::base::ids::{LogIndex, ShardId};
+use crate::node::root::layout::{beside, group_folder};
+use crate::node::shards::delete::may_have_segments;
+use crate::node::state::core_node::CoreNode;
+use crate::shard::types::erasure::{ErasureScope, NodeErasure, Remains};
+use crate::state::manifest::VERSIONS_PREFIX;
+use crate::store::records::read_whole;
+use crate::store::segment::{EarlierTimes, PRIVATE_FOLDER, TrashedPaths};
+use crate::uring::{Dir, Errno};
+
+/// Counts the files of a scope in the node's trash.
+pub(crate) async fn count_trashed(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> NodeErasure {
+    let Some(trash) = &node.trash else { return NodeErasure::default() };
+    of_trash(trash.select(shard, &|path| scope.has(path)).await, None)
+}
+
+/// Erases a scope from the node's trash, and tells what the node still has of it. The core must be the shard's.
+pub(crate) async fn erase_here(
+    node: &CoreNode,
+    shard: ShardId,
+    scope: &ErasureScope,
+    index: LogIndex,
+) -> NodeErasure {
+    // A replica moves files to the trash until its purge has ended, so this look comes first.
+    let of_replica = in_replica(node, shard, index).await;
+    let times = if scope.path.is_some() { EarlierTimes::Stay } else { EarlierTimes::End };
+    let erased = match &node.trash {
+        Some(trash) => trash.erase(shard, &|path| scope.has(path), times).await,
+        None => Ok(TrashedPaths::default()),
+    };
+    let of_files = match &erased {
+        Ok(erased) => erased.has_expected.then(|| Remains::passing("files are on their way to its trash")),
+        Err(error) => Some(Remains::passing(format!("its trash cannot be erased: {error}"))),
+    };
+    let remains = match of_replica.or(of_files) {
+        None => set_aside(node, shard, scope)
+            .await
+            .unwrap_or_else(|errno| Some(Remains::passing(format!("its folders cannot be read: {errno}")))),
+        remains => remains,
+    };
+    of_trash(erased.unwrap_or_default(), remains)
+}
+
+fn of_trash(trashed: TrashedPaths, remains: Option<Remains>) -> NodeErasure {
+    NodeErasure { trash_files: trashed.kept.inodes, trash_bytes: trashed.kept.bytes, remains }
+}
+
+async fn in_replica(node: &CoreNode, id: ShardId, index: LogIndex) -> Option<Remains> {
+    if let Some(shard) = node.shards.get(&id) {
+        return shard.erasure.confirm(index).err().map(Remains::passing);
+    }
+    let has_log = !matches!(names_in(&group_folder(&node.parts.config, id.group())).await.as_deref(), Ok([]));
+    (has_log || may_have_segments(&node.root, id).await)
+        .then(|| Remains::passing("it has a copy of the shard that is neither open nor deleted"))
+}
+
+/// Looks for files that only an operator removes: the log before a `rejoin`, and the quarantine.
+async fn set_aside(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> Result<Option<Remains>, Errno> {
+    let config = &node.parts.config;
+    let lasting = |path: &Path, what: &str| {
+        Some(Remains { why: format!("{} {what}; remove it", path.display()), is_lasting: true })
+    };
+    let folder = config.shard_dir(shard);
+    if let Some(name) = names_in(&folder).await?.iter().find(|name| name.contains(".aside-")) {
+        return Ok(lasting(&folder.join(name), "was set aside, and may have the erased versions"));
+    }
+    let folder = beside(&config.segments_dir(shard)).join(PRIVATE_FOLDER).join("quarantine");
+    // The path of a kept version does not tell its key.
+    let versions = format!("{VERSIONS_PREFIX}{}+", scope.bucket);
+    for name in names_in(&folder).await? {
+        let Some(file) = name.strip_suffix(".why") else { continue };
+        let dir = open(&folder).await?;
+        let why = read_whole(&dir, &name).await?.unwrap_or_default();
+        let why = String::from_utf8_lossy(&why);
+        let whence = why.lines().next().unwrap_or_default();
+        if (scope.has(whence) || whence.starts_with(&versions)) && dir.stat_name(file).await.is_ok() {
+            return Ok(lasting(&folder.join(file), "is a damaged copy that may be an erased version"));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the names in a folder. A missing folder has none.
+async fn names_in(folder: &Path) -> Result<Vec<String>, Errno> {
+    let names = match open(folder).await {
+        Err(Errno::NOT_FOUND) => return Ok(Vec::new()),
+        dir => dir?.list().await?,
+    };
+    Ok(names.into_iter().filter_map(|name| String::from_utf8(name.bytes).ok()).collect())
+}
+
+async fn open(folder: &Path) -> Result<Dir, Errno> {
+    Dir::open_root(folder.to_str().ok_or(Errno::INVALID)?).await
+}
