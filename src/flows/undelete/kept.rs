@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::base::ids::{Nanos, SegmentId, ShardId};
 use crate::flows::migrate::check_new_formats;
 use crate::handles::engine::Engine;
-use crate::node::calls::kept::{KeptPage, KeptVersion};
+use crate::node::calls::kept::{KeptNote, KeptNotes};
 use crate::node::calls::trash::TrashQuestion;
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::trash::{TrashError, TrashListing, TrashedFile};
@@ -32,7 +32,7 @@ pub(super) fn page(
         checked => checked?,
     }
     let (pages, unasked) =
-        engine.ask_trashes(TrashQuestion::Kept(shard, after), skipped, KeptPage::decode)?;
+        engine.ask_trashes(TrashQuestion::Kept(shard, after), skipped, KeptNotes::decode)?;
     Ok(TrashListing { unasked, ..merge(shard, &pages) })
 }
 
@@ -46,13 +46,13 @@ pub(super) fn drop_doubles(files: &mut Vec<TrashedFile>) {
 }
 
 /// Merges the pages of several nodes, as far as all of them reach.
-fn merge(shard: ShardId, pages: &[(u64, KeptPage)]) -> TrashListing {
+fn merge(shard: ShardId, pages: &[(u64, KeptNotes)]) -> TrashListing {
     let ends = pages.iter().filter(|(_, page)| page.has_more).filter_map(|(_, page)| page.versions.last());
     let end = ends.map(|version| version.id).min();
     let furthest = pages.iter().map(|(_, page)| page).max_by_key(|page| page.applied);
     let versions = furthest.into_iter().flat_map(|page| &page.versions);
-    let file = |version: &KeptVersion| {
-        let holds = |page: &KeptPage| {
+    let file = |version: &KeptNote| {
+        let holds = |page: &KeptNotes| {
             page.versions
                 .binary_search_by_key(&version.id, |one| one.id)
                 .is_ok_and(|at| page.versions[at].is_held)
@@ -66,8 +66,8 @@ fn merge(shard: ShardId, pages: &[(u64, KeptPage)]) -> TrashListing {
     }
 }
 
-fn file_of(shard: ShardId, version: &KeptVersion, nodes: Vec<u64>) -> TrashedFile {
-    let KeptVersion { id, put_at, note, .. } = version;
+fn file_of(shard: ShardId, version: &KeptNote, nodes: Vec<u64>) -> TrashedFile {
+    let KeptNote { id, put_at, note, .. } = version;
     TrashedFile {
         shard: shard.0,
         path: note.path.to_string(),
@@ -91,25 +91,25 @@ mod tests {
     use crate::base::ids::{Digest, LogIndex, UnixNanos};
     use crate::store::segment::{SegmentVersion, TrashCause, TrashNote};
 
-    fn page(applied: u64, has_more: bool, held: &[(u64, bool)]) -> KeptPage {
+    fn page(applied: u64, has_more: bool, held: &[(u64, bool)]) -> KeptNotes {
         let version = |(index, is_held): &(u64, bool)| {
             let born = SegmentVersion { id: SegmentId::default(), root: Digest([1; 32]) };
             let note = TrashNote::unnamed(born, TrashCause::Deleted, UnixNanos(1), *index);
-            KeptVersion {
+            KeptNote {
                 id: SegmentId { index: LogIndex(*index), ordinal: 0 },
                 put_at: UnixNanos(1),
                 is_held: *is_held,
                 note,
             }
         };
-        KeptPage { applied: LogIndex(applied), has_more, versions: held.iter().map(version).collect() }
+        KeptNotes { applied: LogIndex(applied), has_more, versions: held.iter().map(version).collect() }
     }
 
     #[test]
     fn a_version_is_listed_once_with_its_holders_and_not_from_a_lagging_manifest() {
         let lagging = page(8, true, &[(3, true), (4, true), (5, false)]);
         let furthest = page(9, true, &[(4, true), (5, false), (6, true)]);
-        let listed = merge(ShardId(0), &[(1, lagging), (2, furthest), (3, KeptPage::default())]);
+        let listed = merge(ShardId(0), &[(1, lagging), (2, furthest), (3, KeptNotes::default())]);
         let files =
             Vec::from_iter(listed.files.into_iter().map(|file| (file.bytes, file.nodes, file.pending)));
         assert_eq!(files, [(4, vec![1, 2], false), (5, vec![], true)]);

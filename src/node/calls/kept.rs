@@ -16,16 +16,16 @@ const READ_TIME: Nanos = Nanos::from_secs(2);
 
 /// Some kept versions in one holder's manifest, in the order of their removal.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct KeptPage {
+pub(crate) struct KeptNotes {
     /// Log index of the manifest. It is 0 on a node that does not have the shard open.
     pub(crate) applied: LogIndex,
     pub(crate) has_more: bool,
-    pub(crate) versions: Vec<KeptVersion>,
+    pub(crate) versions: Vec<KeptNote>,
 }
 
 /// One kept version.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct KeptVersion {
+pub(crate) struct KeptNote {
     /// Id that the manifest has given the version at its removal.
     pub(crate) id: SegmentId,
     pub(crate) put_at: UnixNanos,
@@ -35,7 +35,7 @@ pub(crate) struct KeptVersion {
     pub(crate) note: TrashNote,
 }
 
-impl KeptPage {
+impl KeptNotes {
     /// Returns the versions of all buckets that were removed after an id.
     pub(crate) fn of(shard: &Shard, after: Option<SegmentId>) -> Self {
         let state = shard.replica.manifest();
@@ -49,7 +49,7 @@ impl KeptPage {
             && let Some(Reverse((id, bucket))) = firsts.pop()
         {
             firsts.extend(next(bucket, Some(id)));
-            let version = state.entry(&id).and_then(|entry| KeptVersion::of(shard, entry));
+            let version = state.entry(&id).and_then(|entry| KeptNote::of(shard, entry));
             let version = version.expect("the manifest has just listed it as kept");
             let labels = version.note.labels.iter().map(|(name, value)| name.len() + value.len());
             bytes += version.note.path.len() + labels.sum::<usize>();
@@ -61,7 +61,7 @@ impl KeptPage {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::from(self.applied.0.to_le_bytes());
         out.push(u8::from(self.has_more));
-        for KeptVersion { id, put_at, is_held, note } in &self.versions {
+        for KeptNote { id, put_at, is_held, note } in &self.versions {
             out.extend(id.index.0.to_le_bytes());
             out.extend(put_at.0.to_le_bytes());
             out.extend(id.ordinal.to_le_bytes());
@@ -86,14 +86,14 @@ impl KeptPage {
                 ordinal: u32::from_le_bytes(*ordinal),
             };
             let put_at = UnixNanos(u64::from_le_bytes(*put_at));
-            versions.push(KeptVersion { id, put_at, is_held: *is_held != 0, note });
+            versions.push(KeptNote { id, put_at, is_held: *is_held != 0, note });
             bytes = rest;
         }
         Some(Self { applied: LogIndex(u64::from_le_bytes(*applied)), has_more: *has_more != 0, versions })
     }
 }
 
-impl KeptVersion {
+impl KeptNote {
     fn of(shard: &Shard, entry: &Entry) -> Option<Self> {
         let kept = entry.kept()?;
         let cause = if kept.is_replaced { TrashCause::Replaced } else { TrashCause::Deleted };
@@ -132,11 +132,11 @@ mod tests {
         let born = SegmentVersion { id: SegmentId { index: LogIndex(9), ordinal: 3 }, root: Digest([7; 32]) };
         let note = TrashNote::unnamed(born, TrashCause::Replaced, UnixNanos(4), 77);
         let id = SegmentId { index: LogIndex(12), ordinal: 10_001 };
-        let versions = vec![KeptVersion { id, put_at: UnixNanos(2), is_held: true, note }];
-        let page = KeptPage { applied: LogIndex(20), has_more: true, versions };
+        let versions = vec![KeptNote { id, put_at: UnixNanos(2), is_held: true, note }];
+        let page = KeptNotes { applied: LogIndex(20), has_more: true, versions };
         let bytes = page.encode();
-        let is_without = |end| KeptPage::decode(&bytes[..end]).is_none_or(|part| part.versions.is_empty());
+        let is_without = |end| KeptNotes::decode(&bytes[..end]).is_none_or(|part| part.versions.is_empty());
         assert!((0..bytes.len()).all(is_without));
-        assert_eq!(KeptPage::decode(&bytes), Some(page));
+        assert_eq!(KeptNotes::decode(&bytes), Some(page));
     }
 }

@@ -1,6 +1,6 @@
 //! Questions about a member's trash, and the pages that answer them. docs/internals/formats.md has the layouts.
 
-use super::kept::{KeptPage, read_kept};
+use super::kept::{KeptNotes, read_kept};
 use crate::base::ids::{Digest, LogIndex, SegmentId, ShardId};
 use crate::base::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
 use crate::node::state::core_node::CoreNode;
@@ -18,7 +18,7 @@ pub(crate) enum TrashQuestion {
     List(ShardId, Option<SegmentVersion>),
     /// Asks for up to one chunk of a file, from an offset. The answer is its bytes.
     Read(ShardId, SegmentVersion, u64),
-    /// Asks for the kept versions after an id, or for the first ones. The answer is a `KeptPage`.
+    /// Asks for the kept versions after an id, or for the first ones. The answer is a `KeptNotes`.
     Kept(ShardId, Option<SegmentId>),
 }
 
@@ -107,9 +107,9 @@ pub(crate) async fn answer_question(node: &CoreNode, question: &[u8]) -> Result<
             }
         }
         TrashQuestion::Kept(shard, after) => {
-            let list = async move |shard: &Shard| Ok(KeptPage::of(shard, after).encode());
+            let list = async move |shard: &Shard| Ok(KeptNotes::of(shard, after).encode());
             match ask_shard(core_of(node, shard)?, shard, list).await {
-                Err(LocateError::Elsewhere(_)) => Ok(KeptPage::default().encode()),
+                Err(LocateError::Elsewhere(_)) => Ok(KeptNotes::default().encode()),
                 page => page.map_err(TrashError::failed),
             }
         }

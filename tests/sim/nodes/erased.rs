@@ -107,8 +107,10 @@ impl Scene {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
-fn no_file_has_an_erased_key_after_kills_power_cuts_and_an_absence() {
+#[ignore = "CI tier"]
+fn slow_no_file_has_an_erased_key_after_kills_power_cuts_and_an_absence() {
     seeds::campaign(Seeds::one_of(1..=48), |seed| {
         let mut scene = Scene::new(seed)?;
         let is_of_key = seed % 2 == 0;
@@ -165,8 +167,10 @@ fn no_file_has_an_erased_key_after_kills_power_cuts_and_an_absence() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
-fn a_node_does_not_confirm_while_a_reader_holds_a_version_and_purges_its_log_all_the_same() {
+#[ignore = "CI tier"]
+fn slow_a_node_does_not_confirm_while_a_reader_holds_a_version_and_purges_its_log_all_the_same() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::new(seed)?;
         let object =
@@ -182,8 +186,10 @@ fn a_node_does_not_confirm_while_a_reader_holds_a_version_and_purges_its_log_all
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
-fn a_log_without_room_for_a_new_file_goes_on_and_is_erased_later() {
+#[ignore = "CI tier"]
+fn slow_a_log_without_room_for_a_new_file_goes_on_and_is_erased_later() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::new(seed)?;
         scene.commit(Batch::new().delete(KEY))?;

@@ -22,6 +22,7 @@ mod cut_leases;
 mod drafts;
 mod duties;
 mod elsewhere;
+#[cfg(feature = "all-tests")]
 mod erased;
 mod fetched;
 mod first_rules;
