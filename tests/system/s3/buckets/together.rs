@@ -123,7 +123,9 @@ fn slow_a_restore_needs_none_of_the_holders_of_its_time() {
     let since = store.row(first, "lake")["restorable_since"].clone();
     let next = first % 3 + 1;
     store.fleet.retry_line(next, &format!("cluster pin --shard 0 --node {next}"));
-    store.fleet.wait("the shard has moved", |_| holder(&store) == Some(next));
+    store.fleet.wait("the shard has moved", |fleet| {
+        holder(&store) == Some(next) && !fleet.segments(first).join("lake").exists()
+    });
     store.fleet.kill(first);
 
     store.fleet.retry_line(next, "bucket list");
