@@ -70,8 +70,7 @@ fn slow_the_past_outlasts_a_stop_and_a_kill_of_the_only_node() {
 #[ignore = "CI tier"]
 fn slow_a_restore_follows_the_lease_and_passes_over_rot_and_a_frozen_node() {
     let store = Store::found(3, "1");
-    store.fleet.retry_line(2, "cluster lease writer --mode automatic");
-    store.fleet.retry_line(2, "cluster hand-over writer --to 1");
+    store.set_writer(1);
     let (before, at) = store.fill(2, "lake");
     store.fleet.at_rest();
     store.spoil(2, "lake");
