@@ -328,7 +328,8 @@ fn slow_a_proposer_whose_disk_crawls_does_not_set_the_pace() {
         scene.on_drafts(scene.writer, OpKind::Write, Fault::Slow(millis(500)));
         let (_, time) = scene.put("large", 60 * MIB)?;
 
-        assert!(time < usual.plus(secs(3)), "{time} instead of {usual}");
+        // That disk would take 15 s. Without it, the put goes at the pace of the slower peer.
+        assert!(time < usual.plus(secs(5)), "{time} instead of {usual}");
         Ok(())
     });
 }

@@ -198,14 +198,14 @@ fn send_parts(store: &Store, mib_max: usize) -> (String, usize) {
     (id, count)
 }
 
-/// Returns the number of files of a MiB in a node's trash.
+/// Returns the number of kept versions of a MiB on a node.
 fn kept(store: &Store, node: u64) -> usize {
-    let trash = store.fleet.segments(node).with_file_name(".ringway/trash");
-    let files = fs::read_dir(trash).into_iter().flatten().flatten();
+    let versions = store.fleet.segments(node).join(".ringway-puts/versions");
+    let files = fs::read_dir(versions).into_iter().flatten().flatten();
     files.filter(|file| file.metadata().is_ok_and(|facts| facts.len() == MIB as u64)).count()
 }
 
-/// Leaves twenty protected versions of a MiB in a node's trash.
+/// Leaves twenty promised versions of a MiB on a node.
 fn keep_versions(store: &Store, node: u64) {
     store.told(1, "bucket set data --keep 1d");
     (0..20).for_each(|key| store.put(1, &format!("data/{key}"), key, MIB));
@@ -250,20 +250,18 @@ fn slow_a_small_part_on_nearly_full_followers_stops_no_put() {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_kept_versions_give_way_to_a_put_beside_an_upload_that_rests() {
+fn slow_a_put_beside_an_upload_that_rests_gets_the_room_that_a_part_does_not() {
     let place = Place::new();
     let Some(disk) = Disk::in_memory(&place.root.join("node-1"), 64 << 10, 10_000) else { return };
     let mut store = found(&place, 1, "1");
-    keep_versions(&store, 1);
-    disk.fill_but(7);
+    disk.fill_but(12);
+    // A look at the disk counts for a second.
+    sleep(Duration::from_secs(2));
     let id = store.done(1, "POST /data/huge?uploads=", b"").all("UploadId").concat();
     let part = format!("PUT /data/huge?partNumber=1&uploadId={id}");
+    assert_eq!(status_of(&store, &part, 5 * MIB), 507);
     sleep(Duration::from_secs(62));
     assert_eq!(status_of(&store, "PUT /data/large", 5 * MIB), 200);
-    sleep(Duration::from_secs(2));
-    let left = kept(&store, 1);
-    assert!(left < 20);
-    assert_eq!((status_of(&store, &part, 5 * MIB), kept(&store, 1)), (507, left));
     store.fleet.kill(1);
 }
 
@@ -301,10 +299,10 @@ fn slow_parts_cost_no_kept_version_on_a_node_that_alone_is_nearly_full() {
     let (id, count) = send_parts(&store, 50);
     assert_eq!((count, kept(&store, 3)), (10, 20));
     store.done(1, &format!("DELETE /data/huge?uploadId={id}"), b"");
-    // An object is no part, so the versions give way to it.
-    store.put(1, "data/large", 1, 30 * MIB);
-    store.fleet.wait("node 3 has the object", |fleet| fleet.segments(3).join("data/large").exists());
-    assert!(kept(&store, 3) < 20);
+    // Neither does an object that only the other nodes can hold.
+    store.put(1, "data/large", 1, 45 * MIB);
+    store.fleet.wait("node 3 has no room for the object", |_| has_problem(&store, 3, "disk_full"));
+    assert_eq!(kept(&store, 3), 20);
     store.fleet.kill(3);
 }
 
