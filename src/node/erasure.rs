@@ -7,7 +7,7 @@ use crate::node::root::layout::{beside, group_folder};
 use crate::node::shards::delete::may_have_segments;
 use crate::node::state::core_node::CoreNode;
 use crate::shard::types::erasure::{ErasureScope, NodeErasure, Remains};
-use crate::state::manifest::VERSIONS_PREFIX;
+use crate::state::manifest::{VERSIONS_PREFIX, is_below_puts};
 use crate::store::records::read_whole;
 use crate::store::segment::{EarlierTimes, PRIVATE_FOLDER, TrashedPaths};
 use crate::uring::{Dir, Errno};
@@ -62,26 +62,32 @@ async fn in_replica(node: &CoreNode, id: ShardId, index: LogIndex) -> Option<Rem
 async fn set_aside(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> Result<Option<Remains>, Errno> {
     let config = &node.parts.config;
     let lasting = |path: &Path, what: &str| {
-        Some(Remains { why: format!("{} {what}; remove it", path.display()), is_lasting: true })
+        Some(Remains {
+            why: format!("{} {what}; look at it, and remove it", path.display()),
+            is_lasting: true,
+        })
     };
     let folder = config.shard_dir(shard);
     if let Some(name) = names_in(&folder).await?.iter().find(|name| name.contains(".aside-")) {
         return Ok(lasting(&folder.join(name), "was set aside, and may have the erased versions"));
     }
     let folder = beside(&config.segments_dir(shard)).join(PRIVATE_FOLDER).join("quarantine");
-    // The path of a kept version does not tell its key.
-    let versions = format!("{VERSIONS_PREFIX}{}+", scope.bucket);
-    for name in names_in(&folder).await? {
-        let Some(file) = name.strip_suffix(".why") else { continue };
-        let dir = open(&folder).await?;
-        let why = read_whole(&dir, &name).await?.unwrap_or_default();
-        let why = String::from_utf8_lossy(&why);
-        let whence = why.lines().next().unwrap_or_default();
-        if (scope.has(whence) || whence.starts_with(&versions)) && dir.stat_name(file).await.is_ok() {
-            return Ok(lasting(&folder.join(file), "is a damaged copy that may be an erased version"));
+    for name in names_in(&folder).await?.iter().filter(|name| name.strip_suffix(".why").is_none()) {
+        let why = read_whole(&open(&folder).await?, &format!("{name}.why")).await?.unwrap_or_default();
+        if may_be_of(scope, String::from_utf8_lossy(&why).lines().next().unwrap_or_default()) {
+            return Ok(lasting(&folder.join(name), "is in the quarantine, and may be an erased version"));
         }
     }
     Ok(None)
+}
+
+/// Returns whether a file of the quarantine may have content of a scope. `whence` is its former path, if that is known.
+/// The path of a kept version does not tell its key, and neither does that of a part or the note of a draft.
+fn may_be_of(scope: &ErasureScope, whence: &str) -> bool {
+    match whence.strip_prefix(VERSIONS_PREFIX).and_then(|name| name.split_once('+')) {
+        Some((bucket, _)) => bucket == scope.bucket,
+        None => scope.has(whence) || is_below_puts(whence) || !whence.contains('/'),
+    }
 }
 
 /// Returns the names in a folder. A missing folder has none.
@@ -95,4 +101,23 @@ async fn names_in(folder: &Path) -> Result<Vec<String>, Errno> {
 
 async fn open(folder: &Path) -> Result<Dir, Errno> {
     Dir::open_root(folder.to_str().ok_or(Errno::INVALID)?).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A draft that a recovery had set aside kept the content of an erased version, and its node confirmed.
+    #[test]
+    fn only_a_file_with_the_path_of_another_key_or_bucket_is_known_to_be_no_erased_version() {
+        let scope = ErasureScope { bucket: "lake".to_owned(), path: Some("lake/a".to_owned()) };
+        let version = |bucket: &str| format!("{VERSIONS_PREFIX}{bucket}+7.10000");
+        let draft = "the content of a put that the recovered shard does not list";
+        for whence in ["lake/a", version("lake").as_str(), ".ringway-puts/uploads/1", draft, ""] {
+            assert!(may_be_of(&scope, whence), "{whence}");
+        }
+        for whence in ["lake/b", "sea/a", version("lakes").as_str()] {
+            assert!(!may_be_of(&scope, whence), "{whence}");
+        }
+    }
 }

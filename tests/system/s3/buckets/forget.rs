@@ -118,6 +118,9 @@ fn slow_a_node_that_is_away_is_named_and_erases_a_deleted_bucket_when_it_returns
     let output = store.run(1, "bucket forget lake");
     refused(&output, 9, "node 2 may still have");
     assert!(both_outputs(&output).contains("raft.aside-1"));
+    std::fs::remove_dir(&aside).expect("it is empty");
+    support::binary::write(&store.fleet.root, "node-3/shard-0000/.ringway/quarantine/draft", b"unknown");
+    refused(&store.run(1, "bucket forget lake"), 9, "node 3 may still have");
 }
 
 #[cfg(feature = "all-tests")]
