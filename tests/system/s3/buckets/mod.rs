@@ -2,11 +2,13 @@
 //!
 //! `calls` has what the tests share. `commands` tests each command on one node, and `trash` the command of that name.
 //! `together` tries restores with other features and with failures. `checker` compares them with a recorded history.
-//! `in_place` shows that they move no bytes, and `horizon` tries the edges of the past.
+//! `in_place` shows that they move no bytes, `horizon` tries the edges of the past, and `clocks` jumps of the time.
 
 pub mod calls;
 #[cfg(feature = "all-tests")]
 mod checker;
+#[cfg(feature = "all-tests")]
+mod clocks;
 mod commands;
 mod consent;
 mod forget;
