@@ -6,17 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use super::fields::{after_checksum, numbers, put_numbers, put_text, seal, text};
-use super::migrate::{BucketRules, History, Noted, RANGES_MAX};
+use super::fields::{after_checksum, numbers, text};
+use super::migrate::{BucketRules, History, NO_KEEP, Noted, RANGES_MARK, RANGES_MAX, RULES_MARK};
 use super::note::TrashNote;
 use crate::base::buckets::{NotedRange, Stamp};
 use crate::base::limits::PATH_BYTES_MAX;
 use crate::store::segment::private_names::SegmentVersion;
-
-const RULES_MARK: [u8; 4] = *b"RWB1";
-const RANGES_MARK: [u8; 4] = *b"RWR1";
-/// Stored time of a bucket that has none of its own.
-const NO_KEEP: u64 = u64::MAX;
 
 /// Content of a file of notes. The last frame of a version or of a bucket counts.
 #[derive(Default)]
@@ -68,27 +63,5 @@ impl Stored {
             self.notes.insert(note.version, note);
             Some(rest)
         }
-    }
-}
-
-impl BucketRules {
-    pub(super) fn encode(&self, bucket: &str, out: &mut Vec<u8>) {
-        let start = out.len();
-        out.extend_from_slice(&RULES_MARK);
-        put_text(out, bucket);
-        let keep = self.keep.unwrap_or(NO_KEEP);
-        put_numbers(out, [keep, self.held_until, self.forgotten.index, self.forgotten.time]);
-        seal(out, start);
-    }
-}
-
-impl Noted {
-    /// Appends the ranges to a file that has so many frames.
-    pub(super) fn encode(&self, frames: usize, out: &mut Vec<u8>) {
-        let start = out.len();
-        out.extend_from_slice(&RANGES_MARK);
-        put_numbers(out, [frames as u64, self.era, self.settings_at, self.ranges.len() as u64]);
-        self.ranges.iter().for_each(|range| put_numbers(out, [range.from.index, range.from.time, range.to]));
-        seal(out, start);
     }
 }
