@@ -369,10 +369,13 @@ impl SegmentId {
     /// Greatest id.
     pub const MAX: Self = Self { index: LogIndex(u64::MAX), ordinal: u32::MAX };
 
-    /// Returns whether this is the id of a bucket's kept version. No operation of a batch has such an ordinal.
+    /// Distance of a kept version's ordinal from that of its operation. No operation has such an ordinal.
+    pub(crate) const KEPT_ORDINALS_FROM: u32 = 10_000;
+
+    /// Returns whether this is the id of a bucket's kept version.
     #[must_use]
     pub fn is_kept(self) -> bool {
-        self.ordinal as usize >= crate::base::limits::BATCH_OPERATIONS_MAX
+        self.ordinal >= Self::KEPT_ORDINALS_FROM
     }
 
     /// Parses the output of `Display`.

@@ -13,8 +13,7 @@ use crate::base::buckets::{BUCKET_RECORDS, bucket_of};
 use crate::base::ids::{LogIndex, Nanos, SegmentId, UnixNanos};
 use crate::base::limits::{BATCH_OPERATIONS_MAX, ENTRIES_MAX};
 
-/// Distance of a version's ordinal from that of its operation. No operation has such an ordinal.
-const ORDINALS_FROM: u32 = BATCH_OPERATIONS_MAX as u32;
+const _: () = assert!(BATCH_OPERATIONS_MAX <= SegmentId::KEPT_ORDINALS_FROM as usize);
 
 /// Treatment of the segments that leave a folder.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl State {
         let records = changes.went().filter_map(|entry| entry.path.strip_prefix(BUCKET_RECORDS));
         let mut folders = BTreeMap::from_iter(records.map(|bucket| (bucket, self.keeping(bucket))));
         let mut versions = Vec::new();
-        for (ordinal, change) in (ORDINALS_FROM..).zip(&changes.of_operations) {
+        for (ordinal, change) in (SegmentId::KEPT_ORDINALS_FROM..).zip(&changes.of_operations) {
             // No state has had a segment that its own entry removes.
             let Some(entry) = change.removed().filter(|entry| entry.id.index < index) else { continue };
             let Some(bucket) = bucket_of(&entry.path).filter(|name| can_have_past(name)) else { continue };
@@ -55,7 +54,7 @@ impl State {
             }
         }
         if let Some(last) = versions.last().filter(|_| self.len() + versions.len() > ENTRIES_MAX) {
-            let ordinal = last.id.ordinal - ORDINALS_FROM;
+            let ordinal = last.id.ordinal - SegmentId::KEPT_ORDINALS_FROM;
             return Err(Refusal::Operation { ordinal, reason: Reason::ManifestFull });
         }
         let earlier_peak = if self.past.versions.is_empty() { 0 } else { self.past.live_peak };
