@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::base::ids::Digest;
@@ -114,8 +115,17 @@ pub fn verify_segments(segments: &Path, mut tell: impl FnMut(u64)) -> io::Result
     let roots = Vec::from_iter(records.iter().map(|record| record.root));
     let mut named = BTreeSet::new();
     let mut damaged = Vec::new();
+    let mut sound = BTreeSet::new();
     for record in records {
-        damaged.extend(look(segments, &private, &record).map(|why| (record.clone(), why)));
+        // The kept versions with one root are names of one file, which is read once.
+        let facts = record.id.is_kept().then(|| fs::symlink_metadata(segments.join(record.path.as_str())));
+        let file = facts.and_then(Result::ok).map(|facts| (record.root, facts.ino()));
+        if file.is_none_or(|file| !sound.contains(&file)) {
+            match look(segments, &private, &record) {
+                Some(why) => damaged.push((record.clone(), why)),
+                None => sound.extend(file),
+            }
+        }
         verified.segments += 1;
         verified.bytes += record.len;
         tell(record.len);

@@ -4,9 +4,10 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use super::readings::Reading;
 use super::state::Health;
 use crate::base::ids::{Nanos, SegmentId};
-use crate::base::limits::PAGE_ENTRIES_MAX;
+use crate::base::limits::{INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::state::health_rules::{ScrubSchedule, VERIFIED, VerifiedTimes};
 use crate::store::records::{read_start, replace};
 use crate::store::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed, healing};
@@ -153,8 +154,7 @@ impl Health {
             resumed.set(core.now());
             self.figures.borrow_mut().bytes += bytes as u64;
         };
-        let began = seconds();
-        let found = healing::scrub(&self.replica.store, id, pass).await;
+        let (began, found) = self.read_once(id, pass).await;
         self.figures.borrow_mut().segments += u64::from(found.is_ok());
         self.unread.borrow_mut().remove(&id);
         match found {
@@ -187,6 +187,34 @@ impl Health {
                 self.heal(id, 0).await;
             }
         }
+    }
+
+    /// Reads a segment, unless it is a kept version whose file was just read under another name. Also returns the time
+    /// at which the reading began.
+    async fn read_once(
+        &self,
+        id: SegmentId,
+        pass: impl AsyncFn(usize),
+    ) -> (u64, Result<Scrubbed, ReadError>) {
+        let store = &self.replica.store;
+        let now = Reading { asked: self.figures.borrow().asked, at: seconds() };
+        let record = store.record(id).filter(|record| record.len > INLINE_FILE_BYTES_MAX);
+        let read = record.as_ref().filter(|_| id.is_kept());
+        let earlier = read.and_then(|one| self.readings.borrow().reading_of(one.root, one.identity, now));
+        if let Some(earlier) = earlier {
+            // The name itself may be gone.
+            healing::look_again(store, id).await;
+            if store.record(id) == record {
+                return (earlier.at, Ok(Scrubbed::Sound));
+            }
+        }
+        let found = healing::scrub(store, id, pass).await;
+        if let (Ok(Scrubbed::Sound), Some(record)) = (&found, record)
+            && store.inventory.version_with(record.root, PAGE_ENTRIES_MAX).is_some()
+        {
+            self.readings.borrow_mut().note_sound(record.root, record.identity, now);
+        }
+        (now.at, found)
     }
 
     /// Writes the times of verification whenever they have changed.

@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::readings::Readings;
 use super::requests::Requests;
 use crate::base::ids::{Nanos, NodeId, SegmentId, ShardId};
 use crate::base::limits::FINDINGS_MAX;
@@ -120,6 +121,7 @@ pub struct Health {
     pub(super) changed: RefCell<BTreeMap<SegmentId, (Identity, String)>>,
     /// Segments that the last scrub could not read although the disk may be sound, with the error.
     pub(super) unread: RefCell<BTreeMap<SegmentId, String>>,
+    pub(super) readings: RefCell<Readings>,
     pub(super) comparisons: RefCell<Comparisons>,
     /// Segments that arrived damaged, by the node that is to be told.
     pub(super) suspects: RefCell<BTreeMap<NodeId, BTreeSet<SegmentId>>>,
@@ -151,6 +153,7 @@ impl Health {
 
             changed: RefCell::default(),
             unread: RefCell::default(),
+            readings: RefCell::default(),
             comparisons: RefCell::default(),
             suspects: RefCell::default(),
         }
