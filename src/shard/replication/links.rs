@@ -273,13 +273,14 @@ impl Replication {
         let inventory = &self.replica.store.inventory;
         let state = self.replica.manifest();
         let ids = Vec::from_iter(inventory.with_content(root).take(ALIKE_MAX + 1));
+        let is_of_cut = |id| inventory.record(id).is_some_and(|record| is_cut_file(record.path.as_str()));
         let mut alike = Alike { are_few: ids.len() <= ALIKE_MAX, ..Alike::default() };
         for id in ids.into_iter().filter(|id| inventory.verified_identity(*id, root).is_some()) {
             match state.entry(&id) {
                 Some(entry) if !is_plain(entry) => {}
                 _ if id.is_kept() => alike.versions.push(id),
                 Some(_) => alike.keys.push(id),
-                None if state.has_removed(&id) => alike.removed.push(id),
+                None if state.has_removed(&id) && !is_of_cut(id) => alike.removed.push(id),
                 None => {}
             }
         }

@@ -8,7 +8,7 @@ use crate::base::buckets::bucket_of;
 use crate::base::config::Work;
 use crate::base::ids::{Digest, SegmentId};
 use crate::base::limits::FETCH_QUEUE_MAX;
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::net::transfer::Driver;
 use crate::shard::types::absence::Absence;
 use crate::state::manifest::Entry;
@@ -148,18 +148,21 @@ fn problem(bucket: &str, why: Absence, key: &str, count: usize) -> Problem {
     let (what, remedy) = match why {
         Absence::Lost => (
             "no node has their content, and a restore lacks them",
-            "wait until they age out, or erase the past of these keys or of the bucket",
+            advice!(
+                "wait until they age out, or erase them with {}, whose `--key` takes one key",
+                Action::ForgetPast(bucket)
+            ),
         ),
         Absence::Unavailable | Absence::Damaged | Absence::Blocked => (
             "no node has served them yet",
-            "start the nodes that are down, and check the network; the node tries again",
+            "start the nodes that are down, and check the network; the node tries again".into(),
         ),
         Absence::DiskFull => (
             "the disk has no room for their names",
-            "free some space; their files stay under the old names meanwhile",
+            "free some space; their files stay under the old names meanwhile".into(),
         ),
     };
     let message =
         format!("old versions of the bucket {bucket:?} are not on this node ({}): {what}", count.max(1));
-    Problem::new(ProblemKind::VersionMissing, message, remedy).at_path(key)
+    Problem::advising(ProblemKind::VersionMissing, message, remedy).at_path(key)
 }
