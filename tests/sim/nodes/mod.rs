@@ -33,6 +33,7 @@ mod history_broken;
 mod host;
 mod impostor;
 mod inline;
+mod kept;
 mod last_copy;
 mod leases;
 mod ledger;
