@@ -137,5 +137,6 @@ pub mod buckets {
         LivePage, NotePage, ShardBuckets, TrashedBucket,
     };
     pub use crate::shard::types::erasure::{ErasureScope, ErasureStep, ScopePast};
+    pub use crate::state::manifest::VERSIONS_PREFIX;
     pub use crate::store::blocking::digests::RootHasher;
 }

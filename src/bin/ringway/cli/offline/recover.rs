@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ringway::admin::offline::{RecoverRequest, Recovery, recover_secured};
-use ringway::manifest::VERSIONS_PREFIX;
+use ringway::internal::buckets::VERSIONS_PREFIX;
 use ringway::status::GroupId;
 use serde::Serialize;
 
