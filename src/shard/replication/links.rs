@@ -268,7 +268,7 @@ impl Replication {
         found
     }
 
-    /// Sorts the files with a root. An engine may write to a listed file that is no plain object, so none is among them.
+    /// Sorts the files with a root. Only plain objects count, because an engine may write to any other file.
     fn alike(&self, root: Digest) -> Alike {
         let inventory = &self.replica.store.inventory;
         let state = self.replica.manifest();

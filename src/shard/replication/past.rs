@@ -54,6 +54,10 @@ impl Replication {
             let Some(entry) = entry.filter(|entry| !self.replica.store.is_held(id, entry.root)) else {
                 continue;
             };
+            // Its content may have landed under another name while the version waited.
+            if self.land_by_link(&entry) {
+                continue;
+            }
             let is_repair = self.is_repairing(id);
             if !is_repair && past.planned.iter().any(|(other, root)| *other != id && *root == entry.root) {
                 continue;

@@ -44,7 +44,7 @@
 //! 4. This node already holds the same content. [`reuse::link_existing`] and [`reuse::link_spare`] share that content
 //!    instead of fetching it. [`reuse::stage_from_content`] does so after a copy or a rename in the manifest.
 //! 5. The stream of a put writes it into a [`Draft`], which [`reuse::stage_from_content`] finds by its root.
-//! 6. A bucket keeps a version, or a restore copies one. [`reuse::land_by_links`] links a verified file, and reads none.
+//! 6. A bucket keeps a version, or a restore copies one. [`reuse::land_by_links`] links a verified file.
 //!
 //! [`Files::open_segment`] reads a held segment, and [`StagingArea::partial`] one that is still being staged.
 //! [`Removal::remove`] and [`Removal::quarantine`] end a segment.

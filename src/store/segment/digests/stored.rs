@@ -66,7 +66,7 @@ impl Digests {
         self.stored_of(version).list().await
     }
 
-    /// Gives a version the stored digests of another one with its content. Missing ones are computed when they are read.
+    /// Gives a version the stored digests of another one with its content. A read computes missing ones.
     pub(in crate::store::segment) async fn link_list(
         &self,
         from: SegmentVersion,

@@ -185,7 +185,7 @@ fn a_scrub_reads_the_file_of_many_versions_once_and_each_request_reads_it_anew()
         let shard = scene.handle(scene.leader);
         let report = scene.cluster.answer_of(shard.admin().scrub(secs(20)))?.expect("it runs");
         let read = scene.cluster.shard(scene.leader, SHARD).expect("it runs").health.figures().bytes;
-        assert_eq!((report.damaged.len(), read), (0, BYTES as u64));
+        assert_eq!((report.damaged.len(), read), (0, BYTES.next_multiple_of(4096) as u64));
         let path = file(SHARD, scene.versions()[0].path().as_str());
         assert!(scene.cluster.sim.host(scene.leader).disk.rot(&path, 5000, 1));
         scene.cluster.sim.host(scene.leader).disk.evict();

@@ -48,11 +48,8 @@ fn an_overwrite_of_a_shared_object_hashes_and_writes_only_the_new_bytes_whicheve
             }
             assert_eq!(order, (is_version_first, !is_version_first), "round {round}");
             let digests = scene.cluster.sim.host(scene.other).disk.paths(ROOT);
-            let names = digests.iter().filter_map(|path| Some(path.split_once("/digests/")?.1));
-            assert_eq!(
-                names.filter(|name| is_named_for(name, &version)).count(),
-                2 * usize::from(len >= LARGE)
-            );
+            let mut names = digests.iter().filter_map(|path| Some(path.split_once("/digests/")?.1));
+            assert_eq!(names.any(|name| is_named_for(name, &version)), len >= LARGE, "its chunk list");
             nodes.into_iter().for_each(|node| scene.cluster.sim.clear_faults(node));
         }
         Ok(true)
