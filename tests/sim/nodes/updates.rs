@@ -1,6 +1,7 @@
 //! Updates by a node whose engine has not sealed the version before.
 
 use ringway::broken::Broken;
+use ringway::uring::Errno;
 use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 use support::seeds::Seeds;
 
@@ -117,7 +118,9 @@ fn superseded_untold(seed: u64) -> Result<(), Found> {
     let files = vec![(PATH.to_owned(), content(seed, 17_000).to_vec())];
     cluster.ask(one, SHARD, files, options_for(Durability::Landed(3)));
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
-    // The removal of the first version is still unfinished when the second one is held.
+    // The removal of the first version is still unfinished when the second one is held. Without a pin, that removal is
+    // a part of the landing.
+    cluster.sim.fault(other, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Link).path("/pins/"));
     let slow = Rule::new(Fault::Slow(millis(800))).on(OpKind::Unlink).path("digests");
     let slow = cluster.sim.fault(other, slow);
     for number in [2, 3] {
