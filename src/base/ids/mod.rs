@@ -372,7 +372,8 @@ impl SegmentId {
     /// Distance of a kept version's ordinal from that of its operation. No operation has such an ordinal.
     pub(crate) const KEPT_ORDINALS_FROM: u32 = 10_000;
 
-    /// Returns whether this is the id of a bucket's kept version.
+    /// Returns whether this is the id of a bucket's kept version, if it is that of a manifest's entry. A pull and the
+    /// trash make up ids with any ordinal.
     #[must_use]
     pub fn is_kept(self) -> bool {
         self.ordinal >= Self::KEPT_ORDINALS_FROM

@@ -26,7 +26,7 @@ impl Replication {
     pub(crate) fn bar_from_trash(&self, changes: &Changes, state: &State) {
         // The record of a bucket may go in the same entry as its last keys.
         let mut kept = changes.kept.iter().filter_map(|version| version.kept()).peekable();
-        for entry in changes.went().filter(|entry| !entry.id.is_kept()) {
+        for entry in changes.went() {
             if kept.next_if(|kept| kept.born == entry.id).is_some() || is_of_bucket(state, entry) {
                 self.replica.store.trash.bar(entry.id);
             }
@@ -104,7 +104,7 @@ impl Replication {
 
     /// Bars a segment from the trash if a removal of it follows, which ends that.
     fn bar_file(&self, entry: &Rc<Entry>) {
-        if !entry.id.is_kept() && (self.has_file_of(entry) || self.is_pinned(entry.id)) {
+        if self.has_file_of(entry) || self.is_pinned(entry.id) {
             self.replica.store.trash.bar(entry.id);
             self.rescue(entry, TrashCause::Deleted, Past::None);
         }

@@ -100,6 +100,21 @@ fn a_file_that_was_changed_is_not_removed_but_set_aside() {
     assert!(kept, "{aside:?}");
 }
 
+/// Regression test: a pull numbers its files, and those from 10,000 on were unlinked unchecked, as kept versions are.
+#[test]
+fn a_changed_file_with_the_ordinal_of_a_kept_version_is_set_aside_too() {
+    let (mut sim, node, core, store) = replica(9);
+    let mut segment = segment(1, "a.seg", 100);
+    segment.want.id.ordinal = 10_000;
+    let (ours, file, pulled) = (store.clone(), segment.file(), segment.want.id);
+    sim.block_on(&core, async move { land(&ours, &segment).await });
+    sim.host(node).disk.overwrite(&file, b"somebody's work");
+    assert_eq!(sim.block_on(&core, async move { store.removal.remove(pulled).await }), Ok(Gone::File));
+    let aside = sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine"));
+    let kept = aside.iter().any(|path| sim.host(node).disk.file(path).as_deref() == Some(b"somebody's work"));
+    assert!(kept, "{aside:?}");
+}
+
 /// Regression test: the folders of removed segments stayed, so a tree with a folder for each hour grew without end.
 #[test]
 fn folders_without_files_go_with_the_last_segment_and_a_landing_there_keeps_its_own() {

@@ -89,7 +89,7 @@ impl Removal {
         }
         if why.is_none() {
             // `take_file` does the same for a kept version, with the look that it needs anyway.
-            if !id.is_kept() {
+            if !is_kept_version(&record) {
                 self.remove_spoilt(&record).await?;
             }
             self.trash.expect_record(&record, TrashCause::Deleted);
@@ -151,7 +151,7 @@ impl Removal {
         let unknown = Why::Unknown(found);
         match why.or((!is_known).then_some(&unknown)) {
             // Only Ringway puts files into the folder of the kept versions, and erased bytes may stay nowhere.
-            _ if record.id.is_kept() && why.is_none() => {
+            _ if is_kept_version(record) && why.is_none() => {
                 folder.remove(name).await.map_err(failed(Doing::Unlink, path))?;
             }
             Some(why) => self.quarantine.set_aside(&folder, &record.path, &found, why).await?,
@@ -321,4 +321,9 @@ impl Removal {
         }
         Ok(gone)
     }
+}
+
+/// Returns whether a record is that of a bucket's kept version. The id alone may be that of a pulled file.
+fn is_kept_version(record: &Record) -> bool {
+    record.id.is_kept() && is_put_file(record.path.as_str())
 }

@@ -86,7 +86,7 @@ impl ShardTrash {
     }
 
     pub(crate) fn is_barred(&self, id: SegmentId) -> bool {
-        id.is_kept() || self.barred.borrow().contains(&id)
+        self.barred.borrow().contains(&id)
     }
 
     fn is_of_bucket(&self, path: Option<&str>) -> bool {
