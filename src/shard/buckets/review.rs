@@ -35,12 +35,15 @@ impl Buckets {
     }
 
     /// Counts the room of files as free until they are gone. Otherwise each review would see the same lack again.
-    pub(super) fn note_leaving(&self, last: SegmentId, room: Room) {
+    pub(super) fn note_leaving(&self, ids: impl Iterator<Item = SegmentId>, room: Room) {
         let now = Core::current().now();
         let mut leaving = self.leaving.borrow_mut();
         match leaving.back_mut().filter(|recent| now.since(recent.since) < LEAVING_TOGETHER) {
-            Some(recent) => (recent.last, recent.room) = (last, recent.room.plus(room)),
-            None => leaving.push_back(Leaving { last, room, since: now }),
+            Some(recent) => {
+                recent.ids.extend(ids);
+                recent.room = recent.room.plus(room);
+            }
+            None => leaving.push_back(Leaving { ids: ids.collect(), room, since: now }),
         }
     }
 
@@ -59,10 +62,8 @@ impl Buckets {
     async fn review(&self) -> bool {
         let replica = &self.replica;
         let now = Core::current().now();
-        let is_there =
-            |one: &Leaving| now.since(one.since) < LEAVING_MAX && replica.store.record(one.last).is_some();
         let had_leaving = !self.leaving.borrow().is_empty();
-        self.leaving.borrow_mut().retain(is_there);
+        self.drop_left(now);
         self.voices.borrow_mut().review(&replica.members(), now);
         // These figures precede the look. A file that goes meanwhile counts twice, and never not at all.
         let others = replica.past_seat.others();
@@ -90,6 +91,15 @@ impl Buckets {
         self.budgeted.notify();
         let is_near = |space| disk.is_short(space) || disk.own.leaving != Room::default();
         replica.past_seat.yielding() != Room::default() && space.is_some_and(is_near)
+    }
+
+    /// Stops counting the room of files that are gone. A file is not held from the start of its removal on, which
+    /// takes seconds if it is large. The inventory knows it until the end.
+    fn drop_left(&self, now: Nanos) {
+        self.leaving.borrow_mut().retain_mut(|one| {
+            while one.ids.pop_if(|id| self.replica.store.inventory.root_of(*id).is_none()).is_some() {}
+            now.since(one.since) < LEAVING_MAX && !one.ids.is_empty()
+        });
     }
 
     /// Returns what the shard takes on a disk.

@@ -47,7 +47,8 @@ pub struct Buckets {
 
 /// Versions that one entry has forgotten. Their files go after the grace time.
 pub(super) struct Leaving {
-    pub(super) last: SegmentId,
+    /// Their ids, up to the last one whose file may still be there.
+    pub(super) ids: Vec<SegmentId>,
     pub(super) room: Room,
     pub(super) since: Nanos,
 }
@@ -114,8 +115,8 @@ impl Buckets {
             return;
         }
         let freed = stored.less(self.table.borrow().stored);
-        if let Some(last) = changes.went().last().filter(|_| freed != Room::default()) {
-            self.note_leaving(last.id, freed);
+        if freed != Room::default() {
+            self.note_leaving(changes.went().map(|entry| entry.id), freed);
         }
         // A put that follows a deletion on a full disk has to know that room is coming.
         if changes.went().next().is_some() && self.replica.is_reserve_reached() {

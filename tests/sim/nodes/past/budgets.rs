@@ -59,7 +59,8 @@ fn a_silent_voter_takes_no_version_and_leaves_no_full_disk_outvoted() {
             1 => stage.cluster.power_cut(THIRD, secs(HOUR)),
             _ => stage.cluster.sim.partition(&[THIRD], &[FIRST, SECOND]),
         }
-        stage.keeps(4, secs(15))?;
+        // The connections of a host that does not answer end after some 20 s.
+        stage.keeps(4, secs(30))?;
         // The two that are left have to take every put.
         stage.fill(SECOND, FLOOR / 2);
         stage.until("gives_way", secs(5), |stage| stage.versions() == 0)
@@ -102,6 +103,7 @@ fn slow_the_past_fits_the_smallest_voter() {
     });
 }
 
+/// A file counted as gone from the start of its removal on. While that took its time, each tick forgot as much again.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
@@ -128,11 +130,13 @@ fn slow_no_put_is_refused_for_a_past_without_a_promise() {
         let mut stage = Stage::on_small_disks(seed, seed % 2 == 1)?;
         stage.overwrite(7, MIB as usize)?;
         stage.cluster.settle()?;
-        // The put comes before any tick, and fits only without the past.
-        stage.cluster.nodes().into_iter().for_each(|node| stage.fill(node, 6 * MIB));
-        stage.put("bucket/large", 4 * MIB as usize)?;
+        // The budgets have room for the past, and the put fits only without it.
+        stage.cluster.nodes().into_iter().for_each(|node| stage.fill(node, FLOOR + MIB));
+        stage.keeps(6, secs(35))?;
+        stage.put("bucket/large", 18 * MIB as usize)?;
+        // A deletion makes the room for the next puts, and each overwrite for later ones.
         stage.commit(Batch::new().delete("bucket/large"))?;
-        stage.overwrite(12, MIB as usize).map(drop)
+        stage.overwrite(24, MIB as usize).map(drop)
     });
 }
 

@@ -71,7 +71,8 @@ fn slow_a_promise_outlasts_full_disks_and_refuses_its_own_bucket_first() {
             0 => stage.keep(Some(1))?,
             _ => stage.ask(|cluster| cluster.erase_past(PLACE))?,
         };
-        stage.until("problems", secs(10), |stage| stage.versions() == 0 && stage.alarms().is_empty())?;
+        // The power cut has lost the running time since the last tick.
+        stage.until("problems", secs(90), |stage| stage.versions() == 0 && stage.alarms().is_empty())?;
         stage.cluster.go_on(secs(3))?;
         assert!(stage.admits(BUCKET)?);
         stage.put(KEY, BYTES).map(drop)

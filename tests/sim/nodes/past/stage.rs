@@ -60,7 +60,8 @@ impl Stage {
     }
 
     fn with(seed: u64, nodes: u64, options: SimOptions, change: fn(&mut TrashRules)) -> Result<Self, Found> {
-        let shape = Shape { nodes, has_trash: true, snapshot_entries: 30, ..three() };
+        let shape =
+            Shape { nodes, has_trash: true, snapshot_entries: 30, log_file_bytes: 64 << 10, ..three() };
         let mut stage = Self { cluster: Cluster::new(seed, options, shape) };
         stage.cluster.working = false;
         stage.cluster.hosts.iter_mut().for_each(|host| change(&mut host.trash));
