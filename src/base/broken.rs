@@ -42,6 +42,14 @@ pub enum Broken {
     SmallestDiskIgnored,
     /// A budget counts no room for forgotten versions until their files are gone.
     LeavingUncounted,
+    /// A voter that is silent affords any past.
+    SilentVoterAffords,
+    /// A voter that has had no time to announce its budget affords nothing.
+    BudgetsUnawaited,
+    /// A write that lacks room does not wait for a past to give way.
+    PastUnawaited,
+    /// A bucket takes puts however much room its promised or held past has taken.
+    FirmPastUnlimited,
     /// A tick forgets versions within the time that their bucket is promised.
     PromiseIgnored,
     /// A tick forgets versions that a restore holds.

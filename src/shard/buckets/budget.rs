@@ -122,6 +122,8 @@ impl Budget {
         told: impl Fn(NodeId) -> Told,
     ) -> Option<Self> {
         let told = |node| match told(node) {
+            Told::NotYet if broken::is(Broken::BudgetsUnawaited) => Told::Budget(Self::default()),
+            Told::Silent if broken::is(Broken::SilentVoterAffords) => Told::NotYet,
             Told::Budget(budget) => Told::Budget(budget.with_unseen(yielding.less(budget.seen))),
             other @ (Told::NotYet | Told::Silent) => other,
         };

@@ -10,6 +10,7 @@ use super::promise::{FirmPast, PastLimit};
 use super::surplus::{gives_way, yielding};
 use super::table::{Size, Table};
 use super::voices::Voices;
+use crate::base::broken::{self, Broken};
 use crate::base::buckets::{BUCKET_SETTINGS, QUOTA_LABEL};
 use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::problems::ProblemReporter;
@@ -168,7 +169,8 @@ impl Buckets {
     /// Returns the past of a bucket, if a promise or a hold keeps it.
     pub fn firm_use(&self, state: &State, bucket: &str) -> Option<FirmUse> {
         let past = self.firm_past(state, bucket)?;
-        let refusal = past.refusal().filter(|_| past.charge.inodes > 0);
+        let refusal =
+            past.refusal().filter(|_| past.charge.inodes > 0 && !broken::is(Broken::FirmPastUnlimited));
         Some(FirmUse { is_promised: past.is_promised, bytes: past.charge.bytes, refusal })
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, ShardId};
 use crate::uring::{Core, Room};
 
@@ -100,6 +101,9 @@ impl PastSeat {
 
     /// Returns whether a write that lacks room may get some from the pasts of the file system.
     pub(crate) fn gives_way(&self) -> bool {
+        if broken::is(Broken::PastUnawaited) {
+            return false;
+        }
         let now = Core::current().now();
         let is_unshown = |row: &Row| row.device == self.device && now < row.shows_at;
         self.yielding() != Room::default() || self.board.0.lock().values().any(is_unshown)

@@ -138,6 +138,7 @@ impl Run {
         (problem.kind == ProblemKind::AppendsSetAside && is_copy && self.without_records.contains(node))
             || ([ProblemKind::FilesOnlyHere, ProblemKind::AppendsSetAside].contains(&problem.kind)
                 && self.recoveries > 0)
+            || (problem.kind == ProblemKind::ClockDiffers && self.cluster.sim.host(*node).wall != 0)
             || (problem.kind == ProblemKind::ChangeDropped && self.plan.has(Item::Queue))
             || (problem.kind == ProblemKind::TrashFailing
                 && DISK_FAULTS.iter().any(|item| self.plan.has(*item)))

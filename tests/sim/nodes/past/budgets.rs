@@ -51,7 +51,7 @@ fn a_disk_that_wrongly_calls_itself_full_takes_no_version() {
 
 #[test]
 fn a_silent_voter_takes_no_version_and_leaves_no_full_disk_outvoted() {
-    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+    passes_and_finds("gives_way", Broken::SilentVoterAffords, |seed| {
         let mut stage = Stage::on_small_disks(seed, false)?;
         stage.overwrite(5, BYTES)?;
         match seed % 3 {
@@ -69,7 +69,7 @@ fn a_silent_voter_takes_no_version_and_leaves_no_full_disk_outvoted() {
 
 #[test]
 fn nodes_that_start_one_after_the_other_forget_nothing() {
-    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+    passes_and_finds("budgets", Broken::BudgetsUnawaited, |seed| {
         let mut stage = Stage::on_small_disks(seed, false)?;
         stage.overwrite(5, BYTES)?;
         for (node, rest) in [(FIRST, 10), (SECOND, 4000), (THIRD, 9000)] {
@@ -126,7 +126,7 @@ fn slow_a_tick_frees_what_is_lacking_once_however_late_the_disks_show_it() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_put_is_refused_for_a_past_without_a_promise() {
-    seeds::campaign(Seeds::two_of(1..=8), |seed| {
+    passes_and_finds("takes_writes", Broken::PastUnawaited, |seed| {
         let mut stage = Stage::on_small_disks(seed, seed % 2 == 1)?;
         stage.overwrite(7, MIB as usize)?;
         stage.cluster.settle()?;

@@ -1,6 +1,7 @@
 //! Versions under a promise or a hold never give way. Their own bucket is refused, before any other.
 
 use ringway::Batch;
+use ringway::broken::Broken;
 use ringway::internal::buckets::bucket_use;
 use ringway::status::{ProblemKind, Severity};
 use support::seeds::Seeds;
@@ -9,7 +10,7 @@ use crate::nodes::checks::{BUCKET, Found};
 use crate::nodes::{secs, seeds};
 
 use super::calls::restore_batch;
-use super::stage::{HOUR, KEY, MIB, PLACE, Stage};
+use super::stage::{HOUR, KEY, MIB, PLACE, Stage, passes_and_finds};
 
 const BYTES: usize = 256 << 10;
 /// Free space of each disk at the beginning. The reserve is 4 MiB of it.
@@ -51,7 +52,7 @@ impl Stage {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_promise_outlasts_full_disks_and_refuses_its_own_bucket_first() {
-    seeds::campaign(Seeds::two_of(1..=8), |seed| {
+    passes_and_finds("takes_writes", Broken::FirmPastUnlimited, |seed| {
         let mut stage = Stage::on_small_disks(seed, false)?;
         stage.keep(Some(HOUR))?;
         let first = stage.put(KEY, BYTES)?;
