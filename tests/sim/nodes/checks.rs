@@ -162,10 +162,14 @@ impl Checks {
         &self.pasts[&shard]
     }
 
-    /// Compares the buckets in a node's manifest with the model.
+    /// Compares the buckets in a node's manifest with the model, also as a restore derives them.
     pub fn compare_past(&mut self, node: NodeId, shard: ShardId, state: &State) {
+        self.compare_buckets(node, shard, state, true);
+    }
+
+    fn compare_buckets(&mut self, node: NodeId, shard: ShardId, state: &State, derives: bool) {
         if !self.is_void(shard.group(), state.applied())
-            && let Err(Found { checker, what }) = self.past(shard).compare(state)
+            && let Err(Found { checker, what }) = self.past(shard).compare(state, derives)
         {
             self.found.get_or_insert(Found { checker, what: format!("node {node}, shard {shard}: {what}") });
         }
@@ -178,7 +182,7 @@ impl Checks {
             self.found.get_or_insert(found);
         }
         if changes.came().chain(changes.went()).any(|entry| bucket_of(entry.path().as_str()).is_some()) {
-            self.compare_past(node, shard, state);
+            self.compare_buckets(node, shard, state, false);
         }
     }
 

@@ -9,6 +9,7 @@ use ringway::{ChangeError, LogIndex, Nanos, SegmentId, ShardId};
 use crate::nodes::checks::{BUCKET, BUCKET_RECORD, Found};
 use crate::nodes::cluster::poll_call;
 use crate::nodes::past::calls::{Call, Place, keep_batch, restore_batch};
+use crate::nodes::past::derived::Derived;
 use crate::nodes::past::model::sources;
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
@@ -36,6 +37,8 @@ struct Restore {
     index: LogIndex,
     /// Last entry before the restore began.
     began: LogIndex,
+    /// Live keys that were read before the hold. The versions are read after it.
+    derived: Option<Derived>,
     phase: Phase,
 }
 
@@ -83,7 +86,11 @@ impl Run {
             _ => {
                 let holder = self.now().0.to_string();
                 let phase = Phase::Holding(self.cluster.hold_past(place, holder.clone(), earlier));
-                self.pasts.restore = Some(Restore { place, holder, index: earlier, began: last, phase });
+                let machine = self.cluster.shard(place.node, shard).map(|shard| shard.group().machine());
+                let knows = machine.filter(|machine| (earlier..=last).contains(&machine.borrow().applied()));
+                let derived = knows.map(|machine| Derived::begin(&machine.borrow(), BUCKET, earlier));
+                self.pasts.restore =
+                    Some(Restore { place, holder, index: earlier, began: last, derived, phase });
             }
         }
         Ok(())
@@ -164,7 +171,7 @@ impl Run {
             Phase::Confirming(_, at) if self.now() < *at => return Ok(Some(restore)),
             Phase::Confirming(granted, _) => {
                 let granted = *granted;
-                self.begin_copies(&restore, granted)?.map(Phase::Copying)
+                self.begin_copies(&mut restore, granted)?.map(Phase::Copying)
             }
             Phase::Copying(call) => match poll_call(std::pin::Pin::new(call)) {
                 None => return Ok(Some(restore)),
@@ -182,7 +189,11 @@ impl Run {
     }
 
     /// Commits the batch of a restore at a writer that knows its hold. Only an erasure may have ended that hold.
-    fn begin_copies(&self, restore: &Restore, granted: LogIndex) -> Result<Option<Call<LogIndex>>, Found> {
+    fn begin_copies(
+        &self,
+        restore: &mut Restore,
+        granted: LogIndex,
+    ) -> Result<Option<Call<LogIndex>>, Found> {
         let id = restore.place.shard;
         let node = self.any_writer(id);
         let Some(((_, handle), shard)) = self.handle(node, id).zip(self.cluster.shard(node, id)) else {
@@ -199,6 +210,9 @@ impl Run {
             ));
         } else if !sources(&state, BUCKET, restore.index).contains_key(BUCKET_RECORD) {
             return Ok(None);
+        }
+        if let Some(derived) = restore.derived.take() {
+            derived.check(&state, &self.cluster.checks.borrow().past(id).contents(BUCKET, restore.index))?;
         }
         let reply = handle.within(secs(2)).commit(restore_batch(&state, BUCKET, &KEYS, restore.index));
         Ok(Some(Box::pin(async move { reply.await.map(|committed| committed.index) })))

@@ -16,6 +16,10 @@ use crate::nodes::checks::Found;
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
 
+use super::derived::Derived;
+
+/// Most states of a bucket that are derived from one manifest.
+const DERIVED_MAX: usize = 64;
 /// Longest time from the proposal of an entry to its commit. A date that is further from the commit is wrong.
 const COMMITS_WITHIN: Nanos = secs(600);
 /// Time that is assumed for the commit of an entry with a wrong date.
@@ -119,8 +123,9 @@ impl Past {
         Ok(())
     }
 
-    /// Checks that a manifest gives the model's state of each bucket at each index from the horizon on.
-    pub fn compare(&self, state: &State) -> Result<(), Found> {
+    /// Checks that a manifest gives the model's state of each bucket at each index from the horizon on. With `derives`,
+    /// the code of a restore has to find these states too, which takes much longer.
+    pub fn compare(&self, state: &State, derives: bool) -> Result<(), Found> {
         if self.is_forked || self.leaps_to(state.applied()) {
             return Ok(());
         }
@@ -139,6 +144,9 @@ impl Past {
                     expected.get(id)
                 );
                 return Err(found("past", what));
+            }
+            if derives {
+                check_derived(state, name, horizon, &expected)?;
             }
         }
         Ok(())
@@ -296,6 +304,21 @@ impl Life {
 pub fn sources<'a>(state: &'a State, bucket: &str, index: LogIndex) -> BTreeMap<Arc<str>, &'a Entry> {
     let all = since(state, bucket, index).into_iter().map(|entry| (Object::of(entry), entry));
     all.filter(|(object, _)| object.id.index <= index).map(|(object, entry)| (object.key, entry)).collect()
+}
+
+/// Derives the states of a bucket at the horizon and around later changes, and compares them with the model's spans.
+fn check_derived(state: &State, bucket: &str, horizon: LogIndex, spans: &Spans) -> Result<(), Found> {
+    let changes = spans.iter().flat_map(|(id, (_, removed))| [Some(id.index), *removed]).flatten();
+    let around = changes.filter(|index| *index > horizon).flat_map(|index| [LogIndex(index.0 - 1), index]);
+    let indexes = BTreeSet::from_iter(around.chain([horizon]));
+    for index in indexes.iter().copied().step_by(indexes.len().div_ceil(DERIVED_MAX)) {
+        let then = spans
+            .values()
+            .filter(|(object, removed)| object.id.index <= index && removed.is_none_or(|at| at > index));
+        let contents = then.map(|(object, _)| (Arc::clone(&object.key), object.root)).collect();
+        Derived::begin(state, bucket, index).check(state, &contents)?;
+    }
+    Ok(())
 }
 
 /// Returns the objects of a bucket that a manifest has from an entry on.
