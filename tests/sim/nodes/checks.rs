@@ -219,7 +219,8 @@ impl Checks {
 
     /// Checks a node's manifest at its last index.
     pub fn state(&mut self, node: NodeId, shard: ShardId, state: &State) {
-        let verdict = self.manifests.applied(node, shard.group(), state.applied(), digest_of(state));
+        let digest = digest_of(state) ^ digest_of_ages(state);
+        let verdict = self.manifests.applied(node, shard.group(), state.applied(), digest);
         self.hold("manifest_agreement", verdict);
     }
 
@@ -273,12 +274,16 @@ pub fn digest_of(state: &State) -> u64 {
         write!(all, "{file:?}").expect("it is memory");
     }
     all.extend(state.floor().unwrap_or_default().0.to_le_bytes());
+    hash(&all)
+}
+
+/// Returns a digest of the figures by which versions go. A tick changes them at any time, also in an idle shard.
+fn digest_of_ages(state: &State) -> u64 {
     let (tick, ran) = state.last_tick();
     let horizon = state.horizon(BUCKET).unwrap_or_default();
     let held = state.held_at(BUCKET).unwrap_or_default();
-    let past = [tick.index, tick.time, ran.0, horizon.index, horizon.time, held.0, state.erased_at().0];
-    past.iter().for_each(|number| all.extend(number.to_le_bytes()));
-    hash(&all)
+    let figures = [tick.index, tick.time, ran.0, horizon.index, horizon.time, held.0, state.erased_at().0];
+    hash(figures.map(u64::to_le_bytes).as_flattened())
 }
 
 /// Observer of one process of a node.

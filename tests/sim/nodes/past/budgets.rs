@@ -7,6 +7,7 @@ use ringway::uring::Errno;
 use ringway::{Batch, NodeId};
 use support::seeds::Seeds;
 
+use crate::nodes::broken::found_by;
 use crate::nodes::checks::BUCKET;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule};
@@ -69,7 +70,7 @@ fn a_silent_voter_takes_no_version_and_leaves_no_full_disk_outvoted() {
 
 #[test]
 fn nodes_that_start_one_after_the_other_forget_nothing() {
-    passes_and_finds("budgets", Broken::BudgetsUnawaited, |seed| {
+    let scene = |seed| {
         let mut stage = Stage::on_small_disks(seed, false)?;
         stage.overwrite(5, BYTES)?;
         for (node, rest) in [(FIRST, 10), (SECOND, 4000), (THIRD, 9000)] {
@@ -83,7 +84,9 @@ fn nodes_that_start_one_after_the_other_forget_nothing() {
         }
         stage.cluster.settle()?;
         stage.keeps(4, secs(1))
-    });
+    };
+    seeds::campaign(Seeds::one_of(1..=8), scene);
+    found_by("budgets", Broken::BudgetsUnawaited, 1, scene);
 }
 
 #[cfg(feature = "all-tests")]
