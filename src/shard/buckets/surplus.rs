@@ -53,7 +53,7 @@ pub(super) fn surplus(state: &State, table: &Table, budget: Option<Budget>, ages
     let mut cuts = Vec::from_iter(table.pasts.iter().map(|(bucket, past)| Cut::new(state, bucket, *past)));
     for cut in &mut cuts {
         let keep = state.keep_of(cut.bucket).or(budget.map(|budget| budget.keep));
-        let horizon = LogIndex(state.horizon(cut.bucket).unwrap_or_default().index);
+        let horizon = state.given_up_to(cut.bucket);
         let held_at = state.held_at(cut.bucket).unwrap_or(LogIndex(u64::MAX));
         let is_over = |version: &Entry| {
             let has_aged = |keep: Nanos| keep.0 == 0 || ages.is_some_and(|ages| ages.has_aged(version, keep));

@@ -130,7 +130,7 @@ impl State {
 
     /// Removes the oldest versions of a bucket that may go, up to those of an entry.
     fn forget(&mut self, bucket: &str, to: LogIndex, changes: &mut Vec<Change>) {
-        let horizon = LogIndex(self.horizon(bucket).unwrap_or_default().index);
+        let horizon = self.given_up_to(bucket);
         let held_at = self.held_at(bucket).filter(|_| !broken::is(Broken::HoldIgnored));
         let to = held_at.map_or(to, |held_at| to.min(held_at));
         let keep = self.keep_of(bucket).filter(|_| !broken::is(Broken::PromiseIgnored)).unwrap_or_default();

@@ -91,6 +91,13 @@ impl State {
         self.past.horizons.get(bucket).copied().or(self.past.switched)
     }
 
+    /// Returns the last entry whose versions no known state of a bucket needs, or 0. Those of the switch itself are
+    /// needed, because they lead back to the past that the trashes have.
+    #[must_use]
+    pub fn given_up_to(&self, bucket: &str) -> LogIndex {
+        LogIndex(self.past.horizons.get(bucket).map_or(0, |horizon| horizon.index))
+    }
+
     /// Returns whether a bucket has lost no version since the switch, not even one of that entry.
     #[must_use]
     pub fn is_whole_since_switch(&self, bucket: &str) -> bool {

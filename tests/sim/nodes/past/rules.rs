@@ -2,11 +2,12 @@
 //! fault that the model has to find.
 
 use ringway::broken::Broken;
+use ringway::manifest::State;
 use ringway::{Batch, LogIndex};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::{BUCKET, BUCKET_RECORD};
-use crate::nodes::{secs, seeds};
+use crate::nodes::{millis, secs, seeds};
 
 use super::calls::restore_batch;
 use super::stage::{FIRST, HOUR, KEY, PLACE, Stage, passes_and_finds};
@@ -110,6 +111,32 @@ fn versions_go_by_themselves_after_their_time_and_the_last_one_ends_a_deleted_bu
         stage.until("ages", secs(30), |stage| stage.versions() == 0)?;
         stage.cluster.settle()?;
         stage.cluster.check_forgotten(|_, _| true)
+    });
+}
+
+/// The versions of the first entry at level 20 lie at the horizon, and the next tick forgot them. That broke their
+/// promise, and ended the whole past from before the upgrade.
+#[test]
+fn an_overwrite_that_is_the_first_entry_after_the_raise_keeps_its_version() {
+    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+        let mut stage = Stage::of_last_release(seed)?;
+        stage.keep(seed.is_multiple_of(2).then_some(HOUR))?;
+        for node in stage.cluster.nodes() {
+            stage.cluster.host_mut(node).is_old = false;
+            stage.cluster.kill(node, millis(20));
+            stage.cluster.go_on(secs(3))?;
+        }
+        stage.put(KEY, 100)?;
+        let _raised = stage.cluster.host(FIRST).engine().expect("it runs").admin().raise_level(secs(5));
+        let mut last = LogIndex(0);
+        while stage.look(State::switched).is_none() {
+            assert!(stage.cluster.sim.now() < secs(40), "the level rises");
+            last = stage.put(KEY, 100)?;
+        }
+        assert_eq!(stage.horizon(), last, "the put comes before the leader's first tick");
+        stage.keeps(1, secs(5))?;
+        assert!(stage.look(|state| state.is_whole_since_switch(BUCKET)));
+        Ok(())
     });
 }
 

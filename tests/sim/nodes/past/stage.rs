@@ -43,7 +43,7 @@ pub struct Stage {
 impl Stage {
     /// Founds a cluster with one bucket.
     pub fn new(seed: u64, nodes: u64) -> Result<Self, Found> {
-        Self::with(seed, nodes, SimOptions::default(), |_| {})
+        Self::with(seed, Shape { nodes, ..three() }, SimOptions::default(), |_| {})
     }
 
     /// Founds three nodes with small disks. With `is_late`, these show their free space as btrfs does.
@@ -51,17 +51,26 @@ impl Stage {
         let mut options = SimOptions::default();
         options.disk.capacity = SMALL;
         options.disk.shows_space_late = is_late;
-        Self::with(seed, 3, options, |_| {})
+        Self::with(seed, three(), options, |_| {})
     }
 
     /// Founds three nodes with other limits of their trashes.
     pub fn with_trash(seed: u64, change: fn(&mut TrashRules)) -> Result<Self, Found> {
-        Self::with(seed, 3, SimOptions::default(), change)
+        Self::with(seed, three(), SimOptions::default(), change)
     }
 
-    fn with(seed: u64, nodes: u64, options: SimOptions, change: fn(&mut TrashRules)) -> Result<Self, Found> {
-        let shape =
-            Shape { nodes, has_trash: true, snapshot_entries: 30, log_file_bytes: 64 << 10, ..three() };
+    /// Founds three nodes of the last release.
+    pub fn of_last_release(seed: u64) -> Result<Self, Found> {
+        Self::with(seed, Shape { is_old: true, ..three() }, SimOptions::default(), |_| {})
+    }
+
+    fn with(
+        seed: u64,
+        shape: Shape,
+        options: SimOptions,
+        change: fn(&mut TrashRules),
+    ) -> Result<Self, Found> {
+        let shape = Shape { has_trash: true, snapshot_entries: 30, log_file_bytes: 64 << 10, ..shape };
         let mut stage = Self { cluster: Cluster::new(seed, options, shape) };
         stage.cluster.working = false;
         stage.cluster.hosts.iter_mut().for_each(|host| change(&mut host.trash));
