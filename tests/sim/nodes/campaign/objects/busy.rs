@@ -40,6 +40,8 @@ impl Run {
             self.cluster.go_on(secs(5))?;
         }
         holders.iter().for_each(|node| self.leave_free(*node, FREE_BYTES));
+        // A look at a disk counts for a second, and a shard with buckets always has such a look.
+        self.cluster.go_on(millis(1100))?;
         paths.extend(self.put_until_full(&holders)?);
         for node in &holders {
             match self.plan.has(Item::PowerCut) {
