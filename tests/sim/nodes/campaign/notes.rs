@@ -37,6 +37,8 @@ pub struct Notes {
     pub removals: Rc<RefCell<Removals>>,
     /// Era and ranges up to the last snapshot of each node.
     durable: BTreeMap<(NodeId, ShardId), (u64, Vec<NotedRange>)>,
+    /// Shards whose bucket was given so short a `keep` that its notes may have aged out.
+    pub aged: BTreeSet<ShardId>,
     steps: u32,
 }
 
@@ -98,7 +100,7 @@ impl Run {
                 ));
             }
         }
-        if FORGETTING.iter().any(|item| self.plan.has(*item)) {
+        if FORGETTING.iter().any(|item| self.plan.has(*item)) || self.notes.aged.contains(&id) {
             return Ok(());
         }
         let covers = |earlier: &NotedRange| {

@@ -77,7 +77,9 @@ impl Run {
                 self.keep(None, call);
             }
             5..9 => {
-                let batch = keep_batch(BUCKET, KEEPS[self.draw(KEEPS.len() as u64) as usize]);
+                let keep = KEEPS[self.draw(KEEPS.len() as u64) as usize];
+                self.notes.aged.extend(keep.filter(|keep| secs(*keep) <= SHORT_KEEP).map(|_| shard));
+                let batch = keep_batch(BUCKET, keep);
                 if let Some((_, handle)) = self.handle(self.any_writer(shard), shard) {
                     self.keep(None, handle.within(secs(2)).commit(batch));
                 }

@@ -11,7 +11,8 @@ use crate::nodes::tails::found;
 
 impl Cluster {
     /// Checks that no file of a node has the content of a forgotten version, unless the manifest still needs it. The
-    /// file may have any name, also in a trash. A quarantine is the operator's. Only the nodes that `counts` are looked at.
+    /// file may have any name, also in a trash. A quarantine is the operator's. Only the nodes that `counts` are
+    /// looked at.
     pub fn check_forgotten(&self, counts: impl Fn(NodeId, ShardId) -> bool) -> Result<(), Found> {
         for id in self.shards() {
             let Some(shard) = self.holders(id).into_iter().find_map(|node| self.shard(node, id)) else {
