@@ -139,7 +139,9 @@ impl Replication {
         let is_gone = |id: &SegmentId| state.has_removed(id);
         let left =
             self.replica.store.inventory.unfinished().into_iter().chain(self.replica.store.inventory.kept());
-        let left: Vec<SegmentId> = left.filter(is_gone).collect();
+        // A process that has ended may have staged a segment whose removal is within a snapshot.
+        let staged = self.replica.store.staging.staged().into_iter().map(|version| version.id);
+        let left: Vec<SegmentId> = left.chain(staged).filter(is_gone).collect();
         // A snapshot reports no deletions. So the plan may have fetches of segments that are gone from the manifest.
         let planned =
             self.driver().map_or_else(Vec::new, |driver| driver.with_plan(|plan| plan.ids().collect()));

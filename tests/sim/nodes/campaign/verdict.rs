@@ -127,6 +127,16 @@ fn slow_a_full_node_deletes_its_copy_of_a_shard_that_has_moved() {
     assert_eq!(play(910_163, plan).1, Ok(()));
 }
 
+/// A node is killed while it lands a key, and gets a snapshot without that key. The staged file stayed for good.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_staged_file_goes_after_a_snapshot_without_its_segment() {
+    let plan = Plan::drawn(269).only(|item| [Item::Buckets, Item::Kill].contains(&item));
+    assert_eq!(plan.to_string(), "Buckets,Kill");
+    assert_eq!(play(269, plan).1, Ok(()));
+}
+
 /// A node lacks descriptors for a moment. The restore ended for good, although a retry succeeds.
 #[cfg(feature = "all-tests")]
 #[test]
