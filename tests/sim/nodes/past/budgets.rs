@@ -82,8 +82,8 @@ fn nodes_that_start_one_after_the_other_forget_nothing() {
             stage.cluster.kill(node, millis(20));
             stage.keeps(4, millis(500 + stage.cluster.sim.draw(4000)))?;
         }
-        stage.cluster.settle()?;
-        stage.keeps(4, secs(1))
+        stage.keeps(4, secs(5))?;
+        stage.cluster.settle()
     };
     seeds::campaign(Seeds::one_of(1..=8), scene);
     found_by("budgets", Broken::BudgetsUnawaited, 1, scene);
