@@ -146,7 +146,8 @@ faults! {
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
     slow_keys_that_no_leader_has_confirmed_are_found: "access_keys", KeysUnconfirmed, 118, [Buckets, Kill];
-    slow_a_snapshot_that_outruns_the_notes_is_found: "bucket_ranges", NotesOutrun, 5642, [Trash, Buckets, Kill, Upgrade];
+    slow_a_snapshot_that_outruns_the_notes_is_found:
+        "bucket_ranges", NotesOutrun, 5642, [Trash, Buckets, Kill, Upgrade];
     slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 3233, [Trash, Buckets, Kill, Upgrade];
     slow_a_horizon_that_stays_behind_a_forgotten_version_is_found: "past", HorizonStays, 81, [Buckets, Kill];
     slow_a_tick_that_breaks_a_promise_is_found: "promise", PromiseIgnored, 81, [Buckets, Kill];
