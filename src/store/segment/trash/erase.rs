@@ -7,7 +7,7 @@ use super::index::{TAKEN_MAX, Table, TrashState};
 use crate::base::ids::ShardId;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::private_names::SegmentVersion;
-use crate::uring::{Room, yield_now};
+use crate::uring::{Errno, Room, yield_now};
 
 /// Files of a trash that an erasure concerns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -49,7 +49,11 @@ impl Trash {
             let mut table = self.index().lock();
             page.iter().for_each(|version| table.erase(shard, *version, times));
         }
-        self.write_distrusted_notes(shard).await.map(|()| selected)
+        match self.write_distrusted_notes(shard).await {
+            // A node that has given its shard up may have no private folder any more, and so no file of notes.
+            Err(error) if (error.doing, error.errno) == (Doing::Open, Errno::NOT_FOUND) => Ok(selected),
+            written => written.map(|()| selected),
+        }
     }
 
     /// Also returns the versions with these paths that the trash no longer expects.
