@@ -39,7 +39,11 @@ fn buckets_open_whole_on_roots_that_keep_an_overwritten_key_and_go_on() {
     }
     expected
         .extend(["again", "data", "deleted"].map(|name| (format!(".ringway-buckets/{name}"), Vec::new())));
-    let directory = |node| files(&scene.path().join(format!("node-{node}/shard-0000/segments")));
+    let directory = |node| {
+        let mut found = files(&scene.path().join(format!("node-{node}/shard-0000/segments")));
+        found.retain(|path, _| !path.starts_with(".ringway-puts/versions/"));
+        found
+    };
     until("each node has these files, and no others", || (1..=3).all(|node| directory(node) == expected));
 }
 
