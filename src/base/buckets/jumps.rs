@@ -42,7 +42,7 @@ impl Jump {
         let mut pause_left = tolerance.max(self.length().abs() / 100);
         for (at, other) in earlier.iter().enumerate().rev() {
             if (-tolerance..=pause_left).contains(&(self.length() + other.length())) {
-                return Some(at).filter(|_| !broken::is(Broken::ReturnUnnoticed));
+                return (!broken::is(Broken::ReturnUnnoticed)).then_some(at);
             }
             pause_left -= other.length().abs();
             if pause_left < 0 {

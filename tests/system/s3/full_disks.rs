@@ -265,11 +265,11 @@ fn slow_a_put_beside_an_upload_that_rests_gets_the_room_that_a_part_does_not() {
     store.fleet.kill(1);
 }
 
-/// The versions that went before their deletions counted as of no bucket, and gave way to the trash's free share.
+/// A node frees the files of deleted keys before its log has their deletions. The promise keeps them as versions.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_node_whose_log_is_full_keeps_the_versions_whose_space_it_does_not_need() {
+fn slow_a_node_whose_log_was_full_fetches_the_versions_whose_files_it_has_freed() {
     let place = Place::new();
     let Some(disk) = Disk::in_memory(&place.root.join("node-3"), 120 << 10, 10_000) else { return };
     let store = found(&place, 3, "1\n[trash]\nfree_percent = 90");
@@ -282,8 +282,9 @@ fn slow_a_node_whose_log_is_full_keeps_the_versions_whose_space_it_does_not_need
         &format!("delete --yes {}", Vec::from_iter((0..40).map(|key| format!("data/{key}"))).join(" ")),
     );
     until_applied(&store);
-    sleep(Duration::from_secs(2));
-    assert!(kept(&store, 3) > 0);
+    assert_eq!([1, 2].map(|node| kept(&store, node)), [40, 40]);
+    disk.make_room();
+    store.fleet.wait("node 3 has all versions", |_| kept(&store, 3) == 40);
     store.fleet.kill(3);
 }
 

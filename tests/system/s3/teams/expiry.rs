@@ -133,6 +133,7 @@ fn slow_the_keys_of_a_sole_node_expire_by_its_running_time_and_not_by_a_jump() {
     restart(&mut store, 1, 400);
     sleep(TWO_LOOKS);
     assert_eq!(store.row(1, "data")["objects"], 1);
+    assert!(store.fleet.segments(1).join("data/a").exists());
 
     // From here on, a change of the clock counts as running time.
     store.fleet.kill(1);
@@ -143,5 +144,6 @@ fn slow_the_keys_of_a_sole_node_expire_by_its_running_time_and_not_by_a_jump() {
     store.fleet.all_ready();
     support::binary::write(&root, "clock.new", b"+403d");
     std::fs::rename(root.join("clock.new"), root.join("clock")).expect("renamed");
-    store.fleet.wait("the key has expired", |_| store.row(1, "data")["objects"] == 0);
+    // A command's token would end with the jump.
+    store.fleet.wait("the key has expired", |fleet| !fleet.segments(1).join("data/a").exists());
 }

@@ -36,14 +36,17 @@ fn slow_a_promised_past_refuses_its_own_bucket_after_a_notice_and_stays() {
     store.put(1, "busy/state", 0, 2 * MIB);
     let at = moment();
     let mut had_notice = false;
-    let refusal = (1..100).find_map(|seed| {
-        had_notice = had_notice || (seed > 25 && verdict(&store).contains("will soon take no puts"));
+    let mut seeds = 1..;
+    // A budget that was made during a put may refuse the next one a moment early.
+    let refusal = store.fleet.wait_some("the verdict names the bucket", |_| {
+        let seed = seeds.next().expect("there are more");
         let reply = store.request(1, "PUT /busy/state").send(&content(seed, 2 * MIB));
-        (reply.status != 200).then_some(reply)
+        let said = if seed > 25 { verdict(&store) } else { String::new() };
+        had_notice = had_notice || said.contains("will soon take no puts");
+        assert!(reply.status == 200 || reply.text().contains("--keep"), "{}", reply.text());
+        (reply.status != 200 && said.contains("busy takes no puts")).then_some(reply)
     });
-    let refusal = refusal.expect("the disks are smaller");
-    assert!(had_notice && refusal.status == 507 && refusal.text().contains("--keep"), "{}", refusal.text());
-    store.fleet.wait("the verdict names the bucket", |_| verdict(&store).contains("busy takes no puts"));
+    assert!(had_notice && refusal.status == 507, "{}", refusal.text());
     store.put(2, "other/key", 1, 3 * MIB);
     store.done(1, "DELETE /busy/state", b"");
     store.told(1, &format!("bucket restore busy --at {at}"));
