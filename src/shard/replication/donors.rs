@@ -10,6 +10,7 @@ use super::past::logged_id;
 use super::state::Replication;
 use crate::base::ids::{Digest, LogIndex, SegmentId};
 use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::shard::types::absence::Absence;
 use crate::state::manifest::{Change, Changes, Entry, RENAME_REASON, State};
 use crate::store::segment::RelativePath;
 
@@ -181,7 +182,14 @@ impl Replication {
             content.former.is_some_and(|former| former.index <= index)
                 && is_later(&content.objects)
                 && !self.replica.store.inventory.may_have_content(*root)
+                && !self.is_lost_past(content)
         })
+    }
+
+    /// Returns whether only versions await a content that no node has. No wait would bring it.
+    fn is_lost_past(&self, content: &Content) -> bool {
+        content.objects.iter().all(|id| id.is_kept())
+            && content.objects.iter().any(|id| self.absence(*id) == Some(Absence::Lost))
     }
 
     /// Notes a segment that the manifest has removed. `is_displaced` tells that an object has its path or its content.

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::awaited::Content;
 use super::state::{Removal, Replication, ReplicationEvent};
 use super::trash_notes::is_of_bucket;
 use crate::base::broken::{self, Broken};
@@ -163,7 +164,11 @@ impl Replication {
             return false;
         }
         *is_offered = *is_offered || self.offer_as_donor(*id);
-        *is_offered && self.awaited.borrow().of_donor(*id).is_none()
+        let store = &self.replica.store;
+        let has_no_file = || store.inventory.root_of(*id).is_none() && !store.staging.has_any_staged(*id);
+        // Versions come last, and a lost one never does. A key without a file has nothing to give them.
+        let is_useless = |content: &Content| has_no_file() && content.objects.iter().all(|id| id.is_kept());
+        *is_offered && self.awaited.borrow().of_donor(*id).is_none_or(is_useless)
     }
 
     /// Returns whether the manifest has a cut. The names outside of its folder are no longer the store's then.

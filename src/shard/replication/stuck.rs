@@ -269,7 +269,9 @@ impl Replication {
                     .min()
             })
         });
-        stuck.into_iter().chain(denied).min().map(|id| id.index)
+        let first = stuck.into_iter().chain(denied).min()?;
+        // Only some of the missing versions are asked for, and the others may be lost as well.
+        Some(self.installed().first_lacked_version().map_or(first, |version| version.min(first)).index)
     }
 }
 

@@ -143,8 +143,9 @@ impl State {
         let going = Vec::from_iter(going.cloned());
         let Some(last) = going.last() else { return };
         let removal = Stamp { index: last.id.index.0, time: last.dated_at.0 };
-        // An erasure of more versions than one entry takes is complete with the last of them.
-        if going[0].id.index <= horizon.min(self.past.erased_at) {
+        // An erasure of more versions than one entry takes is complete with the last of them. Versions at the
+        // horizon are the rest of a tick instead.
+        if going[0].id.index < horizon.min(self.past.erased_at) {
             self.past.erased_at = self.applied;
         }
         for entry in going {

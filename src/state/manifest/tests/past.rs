@@ -224,6 +224,19 @@ fn an_erasure_ends_promise_and_hold_and_ticks_complete_a_large_one() {
     assert_eq!(log.state.erased_at(), log.state.applied());
 }
 
+/// Every holder then wrote a snapshot and dropped its events, again and again.
+#[test]
+fn the_rest_of_a_large_tick_is_no_erasure() {
+    let mut log = with_bucket(None);
+    for content in 1..4 {
+        log.batch((0..=FORGOTTEN_MAX / 2).map(|key| TestLog::put(&format!("a/{key}"), content)));
+    }
+    log.command(&CommandV20::Erase { bucket: "other".to_owned() });
+    let erased_at = log.state.erased_at();
+    assert_eq!([1, 1].map(|seconds| log.forget_all("a", seconds)), [FORGOTTEN_MAX, 2]);
+    assert_eq!(log.state.erased_at(), erased_at);
+}
+
 #[test]
 fn a_discarded_version_counts_as_an_erasure() {
     let mut log = with_bucket(Some(1000));

@@ -72,7 +72,7 @@ fn loss(endpoint: &Endpoint, args: &ForgetBucket, body: &ForgetBody) -> Result<O
         (1.., _) => amount(&found),
     };
     let effect = match args.key {
-        Some(_) => "restores then lack that key",
+        Some(_) => "restores then lack that key, and delete a version that is newer than their time",
         None => "no restore then reaches an earlier time",
     };
     Ok(Some(format!("this erases the past of {} for good: {what}; {effect}", subject(args))))
