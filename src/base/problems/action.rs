@@ -153,8 +153,12 @@ impl Action<'_> {
             Self::DeleteFile => "`ringway delete --shard N PATH`".to_owned(),
             Self::CreateBackup => "`ringway backup create DIR`".to_owned(),
             Self::RestoreBucket => "`ringway bucket restore NAME --at TIME`".to_owned(),
-            Self::SetKeep(bucket) => format!("`ringway bucket set {} --keep TIME`", shell_word(bucket)),
-            Self::ForgetPast(bucket) => format!("`ringway bucket forget {}`", shell_word(bucket)),
+            Self::SetKeep(bucket) => {
+                format!("`ringway bucket set {bucket} --keep TIME`", bucket = shell_word(bucket))
+            }
+            Self::ForgetPast(bucket) => {
+                format!("`ringway bucket forget {bucket}`", bucket = shell_word(bucket))
+            }
             Self::ListDeletions(shard) => format!("`ringway deletions list --shard {shard}`"),
             Self::ConfirmDeletions => "`ringway deletions confirm --shard N`".to_owned(),
             Self::RestoreMissingFiles | Self::DiscardDeletions => {

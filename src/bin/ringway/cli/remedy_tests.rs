@@ -25,10 +25,12 @@ const CHOSEN: [&str; 8] = ["CONFIG", "DIR", "ZONE", "NODE", "COMMAND", "ID", "NA
 /// File of the actions, which read as commands or as calls.
 const ACTIONS: &str = "base/problems/action.rs";
 /// Beginnings of the paths whose texts only a command gets. A quota too exists only by a command.
-const FOR_COMMANDS: [&str; 15] = [
+const FOR_COMMANDS: [&str; 17] = [
     "bin/",
     "daemon/admin/",
     "daemon/buckets/change.rs",
+    "daemon/buckets/forget.rs",
+    "daemon/buckets/sources.rs",
     "daemon/cuts/requests.rs",
     "daemon/cuts/runners.rs",
     "daemon/keys/change.rs",
@@ -39,7 +41,7 @@ const FOR_COMMANDS: [&str; 15] = [
     "flows/cuts/deletions.rs",
     "flows/cuts/land.rs",
     "flows/cuts/wait.rs",
-    "flows/restore/plan.rs",
+    "flows/restore/migrate/undoing.rs",
     "s3/quota.rs",
 ];
 
@@ -63,6 +65,8 @@ fn commands(source: &str) -> Vec<String> {
             ("{rule}", "manual"),
             ("{address}", "127.0.0.1:1"),
             ("{group}", "--cluster"),
+            ("{bucket}", "lake"),
+            ("--keep TIME", "--keep 1d"),
         ];
         let words = rest.split('`').next().unwrap_or_default().to_owned();
         let words = samples.iter().fold(words, |words, (name, sample)| words.replace(name, sample));
