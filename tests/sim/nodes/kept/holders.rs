@@ -173,6 +173,30 @@ fn a_scrub_repairs_a_version_and_one_without_any_copy_is_a_notice_until_it_is_er
     });
 }
 
+/// Only the later version was asked for, so the leader awaited the earlier one before each vote.
+#[test]
+fn two_lost_versions_with_one_content_keep_no_node_from_its_vote() {
+    check(&[], |seed| {
+        let mut scene = Scene::new(seed, 3)?;
+        for number in [1, 2, 1, 3] {
+            scene.put("table", bytes(number, BYTES))?;
+        }
+        scene.settle()?;
+        let versions = scene.versions();
+        for node in scene.cluster.nodes() {
+            scene.cluster.kill(node, millis(50));
+            for version in [&versions[0], &versions[2]] {
+                scene.cluster.sim.host(node).disk.remove(&file(SHARD, version.path().as_str()));
+            }
+        }
+        scene.cluster.go_on(secs(30))?;
+        scene.leader = scene.cluster.leader_of(SHARD.group()).expect("a leader is elected");
+        let node = NodeId(scene.leader.0 % 3 + 1);
+        scene.empty(node);
+        scene.until(60, |scene| has_live(scene, node) && scene.cluster.is_voter(node, SHARD.group()))
+    });
+}
+
 #[test]
 fn a_scrub_reads_the_file_of_many_versions_once_and_each_request_reads_it_anew() {
     check(&[], |seed| {
