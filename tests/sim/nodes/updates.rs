@@ -120,7 +120,8 @@ fn superseded_untold(seed: u64) -> Result<(), Found> {
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     // The removal of the first version is still unfinished when the second one is held. Without a pin, that removal is
     // a part of the landing.
-    cluster.sim.fault(other, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Link).path("/pins/"));
+    let no_pins = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Link).path("/pins/");
+    cluster.sim.fault(other, no_pins.times(u64::MAX));
     let slow = Rule::new(Fault::Slow(millis(800))).on(OpKind::Unlink).path("digests");
     let slow = cluster.sim.fault(other, slow);
     for number in [2, 3] {

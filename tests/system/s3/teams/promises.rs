@@ -53,7 +53,10 @@ fn slow_a_promised_past_refuses_its_own_bucket_after_a_notice_and_stays() {
     assert!(store.done(3, "GET /busy/state", b"").body == content(0, 2 * MIB));
 
     store.told(1, "bucket set busy --keep off --yes");
-    store.put(1, "busy/state", 100, 20 * MIB);
+    // A holder counts the past as yielding from its next look at the disk on.
+    store.fleet.wait("the room of the past serves a put", |_| {
+        store.request(1, "PUT /busy/state").send(&content(100, 20 * MIB)).status == 200
+    });
     store.fleet.wait("the verdict is healthy", |_| verdict(&store).starts_with("healthy"));
 }
 
