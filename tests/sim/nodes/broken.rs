@@ -121,7 +121,7 @@ fn elections(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
     seeds::campaign(Seeds::one_of(1..=1), elections);
-    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 2, elections);
+    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 1, elections);
     assert!(what.contains("leads and so does"), "seed {seed}: {what}");
 }
 
@@ -144,7 +144,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
-    found_by("no_lost_commit", Broken::EntriesUnflushed, 1, darkness);
+    found_by("no_lost_commit", Broken::EntriesUnflushed, 4, darkness);
 }
 
 /// Cuts a follower's power after an acknowledgement. The leader then remembers more of the follower's log than the

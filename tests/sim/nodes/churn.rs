@@ -203,7 +203,7 @@ fn slow_a_leader_that_has_lost_its_vote_hands_over() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_vote_stays() {
-    found_by("voters lead", Broken::LeadsWithoutVote, 3, |seed| losing_its_vote(seed).map(drop));
+    found_by("voters lead", Broken::LeadsWithoutVote, 8, |seed| losing_its_vote(seed).map(drop));
 }
 
 /// Removes the node that leads all groups while its links to the others are down. The others have to complete the

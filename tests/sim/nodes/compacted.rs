@@ -127,6 +127,6 @@ fn slow_a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothi
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_something_stays_planned_or_staged() {
-    found_by("gone", Broken::GoneStillWanted, 8, |seed| compacting(seed).map(drop));
+    found_by("gone", Broken::GoneStillWanted, 2, |seed| compacting(seed).map(drop));
     found_by("gone", Broken::GoneStaysStaged, 1, |seed| compacting(seed).map(drop));
 }

@@ -241,7 +241,7 @@ fn slow_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_not
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
-    let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 1, scene);
+    let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 3, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }
 
@@ -250,6 +250,6 @@ fn slow_the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_generations_are_not_told_apart() {
-    let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 1, scene);
+    let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 3, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

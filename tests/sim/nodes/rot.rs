@@ -228,7 +228,7 @@ fn damaged(seed: u64) -> Result<(), Found> {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
-    found_by("no_unverified_byte", Broken::DamagePassedOver, 3, damaged);
+    found_by("no_unverified_byte", Broken::DamagePassedOver, 1, damaged);
     seeds::campaign(Seeds::one_of(1..=20), damaged);
 }
 

@@ -62,34 +62,34 @@ macro_rules! faults {
 
 faults! {
     slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 802, [Leave, LostFiles];
-    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 5893, [Leave, LostFiles];
+    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 802, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     slow_a_writer_that_waits_for_other_shards_is_found:
         "takes_writes", AllFencesAwaited, 47, [Copies, WriterLease, Outage];
     slow_a_leader_that_cannot_be_dialled_is_found: "lands", CallBacksUnasked, 8, [Wall];
     slow_a_shard_that_stops_its_node_is_found: "starts", ShardStopsNode, 19, [Unopened];
-    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 24, [SmallFiles, Blocked];
+    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
     slow_a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 1737, [Copies, Outage];
     slow_a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 793, [Copies, ReaderPin, Drain];
     slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 541, [LostDisk, LostFiles];
     slow_a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     slow_a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
-    slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 258, [Conditions, Kill];
+    slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 157, [Conditions, Kill];
     slow_a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     slow_a_compactor_that_writes_through_the_queue_is_found:
         "one_writer", QueueUnleased, 362, [WriterLease, CompactorLease, Queue];
-    slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 22, [RecoverCluster];
+    slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
         "acknowledged_records", TailCutUncounted, 41_210, [Growing, Cut, Race, Partition];
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
-        "acknowledged_records", TailUnpromised, 599, [Growing, Kill, Race];
+        "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
         "late_acknowledgement", TailAcknowledgedAlone, 622, [Growing, Partition, Race];
-    slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 9175, [Growing, Seal, Race, Partition];
+    slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 2298, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
@@ -99,17 +99,17 @@ faults! {
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
     slow_a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 3, [];
     slow_an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
-    slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
+    slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 22, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 3, [Markers, HandOver];
     slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 143, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 3, [Markers, HandOver];
-    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 34, [Markers];
-    slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 21, [Markers];
+    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 26, [Markers];
+    slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 97, [Markers];
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
-    slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 84, [Objects, SlowLink];
+    slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 248, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 12_355, [Objects, SlowDisk];
     slow_a_draft_without_a_flush_is_found:
@@ -117,15 +117,15 @@ faults! {
     slow_a_draft_without_a_durable_name_is_found:
         "named_bytes", DraftNameUnflushed, 11, [Objects, Streams];
     slow_a_draft_whose_flush_has_failed_is_found:
-        "named_bytes", DraftFlushErrorIgnored, 587, [Objects, Ambush, FailingDisk];
+        "named_bytes", DraftFlushErrorIgnored, 255, [Objects, Ambush, FailingDisk];
     slow_a_draft_that_goes_with_its_stream_is_found:
-        "named_bytes", DraftDroppedUnswept, 94, [Objects, Ambush, Kill];
+        "named_bytes", DraftDroppedUnswept, 11, [Objects, Ambush, Kill];
     slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
-        "named_bytes", DraftReleasedEarly, 11, [Objects, Ambush, SlowDisk];
+        "named_bytes", DraftReleasedEarly, 84, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_goes_at_a_start_is_found:
         "named_bytes", DraftsDroppedAtStart, 210, [Objects, Ambush, PowerCut];
     slow_a_draft_that_goes_before_its_object_lands_is_found:
-        "named_bytes", AwaitedDraftDropped, 76, [Objects, Ambush, SlowDisk];
+        "named_bytes", AwaitedDraftDropped, 11, [Objects, Ambush, SlowDisk];
     slow_a_confirmation_of_former_voters_is_found:
         "floor", FloorIgnoresVoters, 33, [Objects, Vote];
     slow_an_attempt_after_its_call_is_found:
@@ -133,7 +133,7 @@ faults! {
     slow_a_leader_that_trusts_its_own_clock_is_found:
         "dates", OwnClockTrusted, 387, [WrongClock, Kill];
     slow_an_object_whose_time_falls_is_found:
-        "object_times", ObjectTimeFalls, 66, [Objects, Ambush, HandOver];
+        "object_times", ObjectTimeFalls, 228, [Objects, Ambush, HandOver];
     slow_a_part_that_stays_is_found:
         "leftovers", PartsKept, 11, [Objects, Uploads];
     slow_a_part_without_its_upload_is_found:
