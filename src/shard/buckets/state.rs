@@ -20,6 +20,9 @@ use crate::state::manifest::{Changes, Entry, State};
 use crate::store::segment::{Past, TrashRules};
 use crate::uring::{Core, Notify, Priority, Room};
 
+/// Size of a version from which on the other shards of the disk learn of it at once.
+const POSTED_BYTES_MIN: u64 = 256 << 10;
+
 /// Owner of the sizes of a shard's buckets, and of the room of their past.
 pub struct Buckets {
     pub(super) replica: Rc<Replica>,
@@ -119,8 +122,13 @@ impl Buckets {
         if freed != Room::default() {
             self.note_leaving(changes.went().map(|entry| entry.id), freed);
         }
-        // A put that follows a deletion on a full disk has to know that room is coming.
-        if changes.went().next().is_some() && self.replica.is_reserve_reached() {
+        // The next put has to know of the room that would give way. Small versions can wait for the next review.
+        let is_large = |version: &Rc<Entry>| version.bytes >= POSTED_BYTES_MIN;
+        let is_setting = |entry: &Rc<Entry>| entry.path().as_str().starts_with(BUCKET_SETTINGS);
+        if changes.kept.iter().any(is_large)
+            || changes.came().any(is_setting)
+            || (changes.went().next().is_some() && self.replica.is_reserve_reached())
+        {
             self.post(state);
         }
     }

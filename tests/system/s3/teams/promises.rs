@@ -1,5 +1,8 @@
 //! Tests that a promised past refuses its own bucket, and that any other past gives way.
 
+use std::thread::sleep;
+use std::time::Duration;
+
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
 use crate::processes::Place;
@@ -41,6 +44,10 @@ fn slow_a_promised_past_refuses_its_own_bucket_after_a_notice_and_stays() {
     let refusal = store.fleet.wait_some("the verdict names the bucket", |_| {
         let seed = seeds.next().expect("there are more");
         let reply = store.request(1, "PUT /busy/state").send(&content(seed, 2 * MIB));
+        if seed > 25 && !had_notice {
+            // The leader judges the room once a second.
+            sleep(Duration::from_millis(1200));
+        }
         let said = if seed > 25 { verdict(&store) } else { String::new() };
         had_notice = had_notice || said.contains("will soon take no puts");
         assert!(reply.status == 200 || reply.text().contains("--keep"), "{}", reply.text());
@@ -53,7 +60,7 @@ fn slow_a_promised_past_refuses_its_own_bucket_after_a_notice_and_stays() {
     assert!(store.done(3, "GET /busy/state", b"").body == content(0, 2 * MIB));
 
     store.told(1, "bucket set busy --keep off --yes");
-    // A holder counts the past as yielding from its next look at the disk on.
+    // The other holders may not have applied the setting yet.
     store.fleet.wait("the room of the past serves a put", |_| {
         store.request(1, "PUT /busy/state").send(&content(100, 20 * MIB)).status == 200
     });
