@@ -77,7 +77,7 @@ fn slow_every_holder_gets_its_own_files_back_and_the_log_gets_no_content() {
     let in_logs = || {
         let small = &before["small"].0;
         let stored = files(&store.fleet.root.join("node-1")).into_iter();
-        let logs = stored.filter(|(path, _)| !path.contains("/segments/"));
+        let logs = stored.filter(|(path, _)| path.contains("/log-"));
         logs.map(|(_, bytes)| bytes.windows(small.len()).filter(|part| part == small).count()).sum::<usize>()
     };
     let first = inodes("lake");
