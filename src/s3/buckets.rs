@@ -91,7 +91,7 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
 }
 
 /// Makes a bucket as CreateBucket does, for an operator. Returns false if it exists.
-/// It may use the reserve, as a restore on a full disk must.
+/// The bucket's record may use the reserve, so that a restore works on a full disk.
 ///
 /// # Errors
 /// The status of HTTP that S3 would answer with, and the reason.

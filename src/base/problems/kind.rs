@@ -185,7 +185,7 @@ kinds! {
     /// Objects or uploads of a bucket are due by its rules, and cannot be deleted (docs/reference/s3.md#expiry).
     ExpiryWaits = "expiry_waits" Degraded after 30,
     /// A bucket takes no puts, because the versions that `--keep` promises or a restore holds have filled their room.
-    /// It is a notice from 80 % of that room on.
+    /// The problem is a notice from 80 % of that room on.
     PastFull = "past_full" Degraded after 0,
     /// A bucket without `--keep` has lost versions of the last hour for lack of room.
     PastShortened = "past_shortened" Notice after 0,

@@ -178,9 +178,8 @@ fn only_the_bytes_that_move_need_room_and_an_absent_version_leaves_its_key() {
     let wanted = Keys::from([("b/one".into(), version(1)), ("b/two".into(), version(2))]);
     let full = [(NodeId(1), BucketRoom { free: [0, 0], for_undoing: None, beside_undoing: [0, 0] })];
     let plan = |supply| Plan::new(wanted.clone(), &BTreeMap::new(), true, |_| supply);
-    assert!(
-        plan(Supply::Readable).check_room(1, &full).is_err_and(|why| why.contains("16.00 KiB in 2 files"))
-    );
+    assert_eq!(plan(Supply::Readable).written(), [16 << 10, 2]);
+    assert!(plan(Supply::Readable).check_room(1, &full).is_err());
     let mut copies = plan(Supply::Beside);
     assert_eq!(copies.check_room(1, &full), Ok(()));
     copies.leave_out(&BTreeSet::from([(2, 0)]));
