@@ -239,6 +239,14 @@ pub enum Broken {
     VersionsFetchedFirst,
     /// A node announces the kept versions that it lacks as held.
     VersionsAnnounced,
+    /// The removal of a key without a file waits for the key's lost version.
+    LostKeyStaysDonor,
+    /// A holder does not tell its files while it lacks the later version of a lost key.
+    LostVersionAwaited,
+    /// The vote of a learner waits for a lost version that no fetch has asked for.
+    UnaskedVersionAwaited,
+    /// A node confirms an erasure without a purge of its log.
+    ErasedLogKept,
     /// A snapshot from the leader replaces a log whose puts have not landed.
     SnapshotDropsPuts,
     /// A draft is confirmed without a flush of its content.

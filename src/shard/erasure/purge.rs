@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use super::state::Erasure;
 use crate::base::backoff::Backoff;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::shard::types::erasure::ErasureStep;
@@ -53,7 +54,10 @@ impl Erasure {
         self.repeat(index, ErasureStep::Manifest, is_applied).await?;
 
         let cut = self.repeat(index, ErasureStep::NewLogFile, async || group.cut_log().await).await?;
-        self.repeat(index, ErasureStep::Log, async || group.erase_before(cut).await.then_some(())).await?;
+        if !broken::is(Broken::ErasedLogKept) {
+            self.repeat(index, ErasureStep::Log, async || group.erase_before(cut).await.then_some(()))
+                .await?;
+        }
 
         let knows_files = async || (store.pins.knows_pins() && !self.replication.is_deriving()).then_some(());
         self.repeat(index, ErasureStep::Files, knows_files).await?;

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::awaited::Content;
 use super::past::logged_id;
 use super::state::Replication;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{Digest, LogIndex, SegmentId};
 use crate::base::limits::INLINE_FILE_BYTES_MAX;
 use crate::shard::types::absence::Absence;
@@ -190,6 +191,7 @@ impl Replication {
     fn is_lost_past(&self, content: &Content) -> bool {
         content.objects.iter().all(|id| id.is_kept())
             && content.objects.iter().any(|id| self.absence(*id) == Some(Absence::Lost))
+            && !broken::is(Broken::LostVersionAwaited)
     }
 
     /// Notes a segment that the manifest has removed. `is_displaced` tells that an object has its path or its content.

@@ -167,7 +167,11 @@ impl Replication {
         let store = &self.replica.store;
         let has_no_file = || store.inventory.root_of(*id).is_none() && !store.staging.has_any_staged(*id);
         // Versions come last, and a lost one never does. A key without a file has nothing to give them.
-        let is_useless = |content: &Content| has_no_file() && content.objects.iter().all(|id| id.is_kept());
+        let is_useless = |content: &Content| {
+            has_no_file()
+                && content.objects.iter().all(|id| id.is_kept())
+                && !broken::is(Broken::LostKeyStaysDonor)
+        };
         *is_offered && self.awaited.borrow().of_donor(*id).is_none_or(is_useless)
     }
 

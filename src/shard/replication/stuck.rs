@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::state::Replication;
+use crate::base::broken::{self, Broken};
 use crate::base::config::Work;
 use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
@@ -271,7 +272,9 @@ impl Replication {
         });
         let first = stuck.into_iter().chain(denied).min()?;
         // Only some of the missing versions are asked for, and the others may be lost as well.
-        Some(self.installed().first_lacked_version().map_or(first, |version| version.min(first)).index)
+        let lacked =
+            self.installed().first_lacked_version().filter(|_| !broken::is(Broken::UnaskedVersionAwaited));
+        Some(lacked.map_or(first, |version| version.min(first)).index)
     }
 }
 

@@ -3,11 +3,13 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use ringway::broken::Broken;
 use ringway::internal::buckets::{BUCKET_RECORDS, DELETED_BUCKET, ErasureScope, ErasureStep, ScopePast};
 use ringway::uring::Errno;
 use ringway::{Batch, LogIndex, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
+use super::broken::with;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::{ROOT, Shape, three};
@@ -204,4 +206,26 @@ fn slow_a_log_without_room_for_a_new_file_goes_on_and_is_erased_later() {
         scene.cluster.nodes().into_iter().for_each(|node| scene.cluster.sim.clear_faults(node));
         scene.expect_erased(scene.cluster.nodes(), index)
     });
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_confirmation_without_a_purge_of_the_log_is_found() {
+    /// Seed that finds the fault.
+    const SEED: u64 = 1;
+    let traces_at_confirmation = || -> Result<Vec<String>, Found> {
+        let mut scene = Scene::new(SEED)?;
+        scene.commit(Batch::new().delete(KEY))?;
+        let (_, index) = scene.forget(Some(KEY))?;
+        let node = scene.follower;
+        let has_confirmed = |cluster: &mut Cluster| {
+            cluster.shard(node, SHARD).is_some_and(|shard| shard.erasure.confirm(index).is_ok())
+        };
+        assert!(scene.cluster.until(secs(40), has_confirmed)?, "{:?}", scene.step(node, index));
+        Ok(scene.traces(node))
+    };
+    assert_eq!(traces_at_confirmation(), Ok(Vec::new()));
+    let traces = with(Broken::ErasedLogKept, traces_at_confirmation).expect("no other checker objects");
+    assert!(traces.iter().any(|path| path.contains("/raft/log-")), "{traces:?}");
 }

@@ -176,7 +176,7 @@ fn a_scrub_repairs_a_version_and_one_without_any_copy_is_a_notice_until_it_is_er
 /// Only the later version was asked for, so the leader awaited the earlier one before each vote.
 #[test]
 fn two_lost_versions_with_one_content_keep_no_node_from_its_vote() {
-    check(&[], |seed| {
+    check(&[Broken::UnaskedVersionAwaited], |seed| {
         let mut scene = Scene::new(seed, 3)?;
         for number in [1, 2, 1, 3] {
             scene.put("table", bytes(number, BYTES))?;

@@ -2,5 +2,6 @@
 
 mod holders;
 mod links;
+mod lost_keys;
 mod scene;
 mod unseen;

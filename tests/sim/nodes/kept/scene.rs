@@ -93,14 +93,19 @@ impl Scene {
 
     /// Forgets the whole past.
     pub fn erase(&mut self) -> Result<(), Found> {
+        self.begin_erasure(BUCKET);
+        assert!(self.until(5, |scene| scene.versions().is_empty())?);
+        Ok(())
+    }
+
+    /// Has the leader propose the erasure of a bucket's past.
+    pub fn begin_erasure(&mut self, bucket: &'static str) {
         let shard = self.cluster.shard(self.leader, SHARD).expect("it runs");
         let proposals = Rc::clone(&shard.proposals);
         drop(self.cluster.sim.core(self.leader, 0).spawn(Priority::Urgent, async move {
             let until = Core::current().now().plus(secs(5));
-            proposals.erase(BUCKET.to_owned(), until).await.expect("a majority runs");
+            proposals.erase(bucket.to_owned(), until).await.expect("a majority runs");
         }));
-        assert!(self.until(5, |scene| scene.versions().is_empty())?);
-        Ok(())
     }
 
     /// Gives a node an empty disk.

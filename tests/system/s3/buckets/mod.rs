@@ -3,6 +3,7 @@
 //! `calls` has what the tests share. `commands` tests each command on one node, and `trash` the command of that name.
 //! `together` tries restores with other features and with failures. `checker` compares them with a recorded history.
 //! `in_place` shows that they move no bytes, `horizon` tries the edges of the past, and `clocks` jumps of the time.
+//! `fallen_clock` restores a time that occurs twice. `versions` runs the other commands beside kept versions.
 
 pub mod calls;
 #[cfg(feature = "all-tests")]
@@ -11,6 +12,8 @@ mod checker;
 mod clocks;
 mod commands;
 mod consent;
+#[cfg(feature = "all-tests")]
+mod fallen_clock;
 mod forget;
 #[cfg(feature = "all-tests")]
 mod horizon;
@@ -22,3 +25,5 @@ mod times;
 mod together;
 #[cfg(feature = "all-tests")]
 mod trash;
+#[cfg(feature = "all-tests")]
+mod versions;

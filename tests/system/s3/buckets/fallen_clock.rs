@@ -1,0 +1,93 @@
+//! Tests restores on a sole node whose clock has fallen for good.
+//!
+//! The log follows a fall after an hour of running time. libfaketime moves the node's steady clock too, so that the
+//! hour passes at once. All distances are positive, because the steady clock of a new machine is close to zero.
+
+use std::fs;
+use std::process::Output;
+use std::time::{Duration, SystemTime};
+
+use super::calls::{moment, text_of};
+use crate::cluster::clock_jumps::with_clock;
+use crate::s3::store::Store;
+use support::binary::{errors, has_program, refused, succeeded, write};
+use support::http::Reply;
+use support::s3::Request;
+use support::wait::PATIENCE;
+
+/// Minutes by which the clock is ahead at first, and again at the end.
+const AHEAD: u64 = 180;
+/// Minutes by which the clock is ahead after its fall.
+const FALLEN: u64 = 60;
+/// Minutes by which the clock is ahead when the fall has lasted for over an hour.
+const FOLLOWED: u64 = FALLEN + 70;
+
+fn set_clock(store: &Store, minutes: u64) {
+    let root = &store.fleet.root;
+    write(root, "clock.new", format!("+{minutes}m").as_bytes());
+    fs::rename(root.join("clock.new"), root.join("clock")).expect("renamed");
+}
+
+/// Starts the node anew. Each later change of its clock counts as running time.
+fn restart(store: &mut Store, minutes: u64) {
+    store.fleet.kill(1);
+    set_clock(store, minutes);
+    let root = store.fleet.root.clone();
+    store.fleet.start_with(1, |command| _ = with_clock(command, &root).env("DONT_FAKE_MONOTONIC", "0"));
+    store.fleet.all_ready();
+}
+
+/// Repeats a request until it succeeds. The node takes its signature only once the clock is so many minutes ahead.
+fn send(store: &Store, minutes: u64, line: &str, body: &[u8]) -> Reply {
+    store.fleet.wait_some(line, |_| {
+        let time = SystemTime::now() + Duration::from_mins(minutes);
+        let request = Request { time, ..store.request(1, line) };
+        request.try_send(body, PATIENCE).ok().filter(|reply| reply.status == 200)
+    })
+}
+
+/// Runs a command whose words are separated by spaces. Its token has to fit the node's clock.
+fn run_with_clock(store: &Store, line: &str) -> Output {
+    let fleet = &store.fleet;
+    let mut command = fleet.command(1);
+    command.args(line.split(' ')).args(["--endpoint", &fleet.admin[0].to_string(), "--secret-file"]);
+    with_clock(command.arg(&fleet.secret), &fleet.root).output().expect("it runs")
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_time_that_occurs_twice_is_refused_and_each_of_its_indexes_gives_its_state() {
+    if !has_program("faketime") {
+        return support::skip("faketime, for a clock that falls");
+    }
+    let mut store = Store::found(1, "1");
+    store.told(1, "bucket create data");
+    store.told(1, "bucket set data --keep 7d");
+    restart(&mut store, AHEAD);
+    send(&store, AHEAD, "PUT /data/key", b"first");
+    let at = text_of(humantime::parse_rfc3339(&moment()).expect("a time") + Duration::from_mins(AHEAD));
+    send(&store, AHEAD, "PUT /data/key", b"after the first");
+
+    restart(&mut store, FALLEN);
+    // The hour begins with the first entry after the fall.
+    send(&store, FALLEN, "PUT /data/key", b"during the fall");
+    set_clock(&store, FOLLOWED);
+    send(&store, FOLLOWED, "PUT /data/key", b"second");
+    set_clock(&store, AHEAD);
+    send(&store, AHEAD, "PUT /data/key", b"after the second");
+
+    let refusal = run_with_clock(&store, &format!("bucket restore data --yes --at {at}"));
+    refused(&refusal, 1, "that time occurs twice; give `--index ");
+    assert_eq!(send(&store, AHEAD, "GET /data/key", b"").text(), "after the second");
+    let said = errors(&refusal);
+    let indexes = Vec::from_iter(said.split('`').filter_map(|words| words.strip_prefix("--index ")));
+    assert_eq!(indexes.len(), 2, "{said}");
+    for (index, content) in indexes.into_iter().zip(["first", "second"]) {
+        succeeded(&run_with_clock(
+            &store,
+            &format!("bucket restore data --at {at} --index {index} --as {content}"),
+        ));
+        assert_eq!(send(&store, AHEAD, &format!("GET /{content}/key"), b"").text(), content);
+    }
+}
