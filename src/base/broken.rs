@@ -12,6 +12,8 @@ use std::{cell::Cell, sync::LazyLock};
 pub enum Broken {
     /// A replica skips a command now and then.
     CommandPassed,
+    /// A hand-over is refused while its node only backs off from dialling the next writer.
+    BackOffTakenForSilence,
     /// An entry counts as installed when it is applied.
     InstalledEarly,
     /// Chunks are accepted without a check of their digests.

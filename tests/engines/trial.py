@@ -118,8 +118,6 @@ class Trial:
         old = self.writer()
         # The leader withdraws a hand-over to a node whose return it has not seen yet.
         self.until("the leader's contact with all nodes", lambda: self.cluster.are_all_heard(old.node))
-        # The node that is asked may still back off from its failed dials, for two seconds at most.
-        time.sleep(2)
         self.cluster.ask(old.node, "cluster", "hand-over", "writer", "--to", str(node))
         self.until(f"a writer on node {node}", lambda: self.journal.find("open")[-1].node == node)
         if self.lost(old):

@@ -507,3 +507,21 @@ fn any_commands_keep_the_lease_with_the_sections_and_the_rule_of_an_operator_and
         Ok(())
     });
 }
+
+/// The asked node still backed off from its failed dials, and said that the next writer does not answer.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_has_just_returned_takes_a_hand_over() {
+    use super::broken::with;
+    use ringway::broken::Broken;
+
+    let is_taken = |seed| -> Result<bool, Found> {
+        let mut scene = Scene::running(seed, 3, &[1, 2, 3])?;
+        scene.kill(3, secs(20).plus(millis(seed * 250)));
+        scene.until("node 3 is back", secs(40), |scene| scene.shard(3).is_some())?;
+        Ok(scene.hand_over(3, secs(20))?.is_ok())
+    };
+    seeds::campaign(Seeds::one_of(1..=8), |seed| is_taken(seed).map(|is_taken| assert!(is_taken)));
+    assert!((1..=8).any(|seed| with(Broken::BackOffTakenForSilence, || is_taken(seed)) == Ok(false)));
+}

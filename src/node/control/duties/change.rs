@@ -4,7 +4,9 @@ use super::lead::best_successors;
 use super::member_report::reports;
 use super::offers::{choice, gather_offers};
 use super::send::check_member;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::limits::{DIAL_BACKOFF_FIRST, DIAL_BACKOFF_MAX};
 use crate::node::control::question::{commit_current, lease_command};
 use crate::node::state::control::Control;
 use crate::node::state::gate;
@@ -13,7 +15,7 @@ use crate::shard::types::duties::{DutyChange, DutyError, PlanChange};
 use crate::state::cluster::{
     CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, NodePlan, Unfit, Way,
 };
-use crate::uring::{Core, deadline};
+use crate::uring::{Core, deadline, sleep};
 
 /// Time within which the next writer of a directory has to answer, before the present one stops its engine.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
@@ -162,6 +164,18 @@ async fn name_successor(
     }
 }
 
+/// Returns whether a member answers. After that member's return, this node may still back off from its failed dials.
+async fn answers_soon(control: &Control, member: NodeId, until: Nanos) -> bool {
+    let last_attempt = until.min(Core::current().now().plus(DIAL_BACKOFF_MAX));
+    while !check_member(control, member, ANSWER_TIMEOUT).await {
+        if Core::current().now() >= last_attempt || broken::is(Broken::BackOffTakenForSilence) {
+            return false;
+        }
+        sleep(DIAL_BACKOFF_FIRST).await;
+    }
+    true
+}
+
 /// Names the writer of a shard with sections, and waits until it has the lease. Naming the holder ends a hand-over.
 async fn choose_writer(
     control: &Control,
@@ -185,7 +199,7 @@ async fn choose_writer(
         }
     };
     let is_member = machine.borrow().node(to).is_some();
-    if is_member && !check_member(control, to, ANSWER_TIMEOUT).await {
+    if is_member && !answers_soon(control, to, until).await {
         return Err(refused(format!("node {to} does not answer")));
     }
     let _else_the_commit_fails = catch_up().await;
