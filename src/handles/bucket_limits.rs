@@ -7,7 +7,7 @@ use super::uploads::look;
 use crate::base::buckets::{BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_SETTINGS, QUOTA_LABEL};
 use crate::base::ids::{SegmentId, UnixNanos};
 use crate::node::calls::read::Scope;
-use crate::shard::buckets::FirmUse;
+use crate::shard::buckets::{FirmUse, PastLimit};
 use crate::shard::types::error::LocateError;
 use crate::shard::types::upload_record::UploadRecord;
 use crate::state::manifest::is_below_puts;
@@ -49,6 +49,15 @@ pub struct OldPage<T, Position> {
 }
 
 impl BucketUse {
+    /// Returns the limit for which the past of the bucket refuses so many bytes, if that is the only reason.
+    #[must_use]
+    pub fn past_refuses(self, bytes: u64) -> Option<PastLimit> {
+        let past = self.past?;
+        let without_past = Self { used: self.used.saturating_sub(past.bytes), ..self };
+        let is_for_quota = past.is_promised && !self.allows(bytes) && without_past.allows(bytes);
+        past.refusal.or(is_for_quota.then_some(PastLimit::Quota))
+    }
+
     /// Returns whether the quota allows so many bytes at the path. A write that adds nothing is always allowed,
     /// but under a promise each write leaves a version.
     #[must_use]
@@ -87,6 +96,13 @@ pub async fn bucket_use(shard: &Shard, bucket: &str, path: &str) -> Result<Optio
         })
     });
     found.await
+}
+
+/// Lets the node report that the past of a bucket has cost it a put.
+#[cfg(feature = "server")]
+pub(crate) async fn note_refusal(shard: &Shard, bucket: &str, limit: PastLimit) -> Result<(), LocateError> {
+    let bucket = bucket.to_owned();
+    look(&shard.stale(), move |shard| shard.buckets.note_refusal(&bucket, limit)).await
 }
 
 /// Returns each bucket that has rules of expiry, with the ids of its record and of the rules.

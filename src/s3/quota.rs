@@ -3,7 +3,7 @@
 
 use super::buckets;
 use super::wire::error::{Code, Result};
-use crate::handles::bucket_limits::{BucketUse, bucket_use};
+use crate::handles::bucket_limits::{BucketUse, bucket_use, note_refusal};
 use crate::handles::shard::Shard;
 use crate::shard::buckets::FirmUse;
 
@@ -36,6 +36,9 @@ impl<'a> Quota<'a> {
             return Ok(());
         }
         let now = Box::pin(current(self.shard, self.bucket, self.path)).await?;
+        if let Some(limit) = now.past_refuses(bytes) {
+            let _the_client_is_told = Box::pin(note_refusal(self.shard, self.bucket, limit)).await;
+        }
         refusal(now, self.bucket, bytes).map_or(Ok(()), |(code, message)| code.unless(false, message))
     }
 

@@ -19,4 +19,5 @@ mod tests;
 mod ticks;
 mod voices;
 
+pub use promise::PastLimit;
 pub use state::{Buckets, FirmUse};

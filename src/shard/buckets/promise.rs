@@ -53,13 +53,14 @@ impl FirmPast {
         limits.find(|(_, _, left)| *left == 0).map(|(limit, ..)| limit)
     }
 
-    /// Returns the problem of a bucket that takes no put, or soon will not.
-    pub(super) fn problem(&self, bucket: &str) -> Option<Problem> {
+    /// Returns the problem of a bucket that takes no put, or soon will not. `refused` is the limit of a put that
+    /// this node has just refused: a large one meets it before it is reached.
+    pub(super) fn problem(&self, bucket: &str, refused: Option<PastLimit>) -> Option<Problem> {
         let is_near = |(_, has, left): &(PastLimit, u64, u64)| {
             100 * u128::from(*has) >= NOTICE_PERCENT * (u128::from(*has) + u128::from(*left))
         };
-        let full = self.limits().find(|(_, _, left)| *left == 0);
-        let (limit, ..) = full.or_else(|| self.limits().find(is_near))?;
+        let full = self.limits().find(|(_, _, left)| *left == 0).map(|(limit, ..)| limit).or(refused);
+        let limit = full.or_else(|| Some(self.limits().find(is_near)?.0))?;
         let why = if self.is_promised { "`--keep` promises" } else { "a restore holds" };
         let (what, severity) = match full {
             Some(_) => ("takes no puts", Severity::Degraded),

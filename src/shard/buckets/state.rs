@@ -1,7 +1,7 @@
 //! State of a shard's buckets: their sizes, and the budgets for their past.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::budget::{Budget, Told};
@@ -46,6 +46,8 @@ pub struct Buckets {
     pub(super) may_lack_time: Cell<bool>,
     /// Notified when a budget has arrived or has been made.
     pub(super) budgeted: Notify,
+    /// Limit and time of the last put that this node has refused for the past of each bucket.
+    pub(super) refusals: RefCell<BTreeMap<Rc<str>, (PastLimit, Nanos)>>,
     pub(super) problems: ProblemReporter,
 }
 
@@ -86,6 +88,7 @@ impl Buckets {
             ticked: Cell::default(),
             may_lack_time: Cell::new(true),
             budgeted: Notify::default(),
+            refusals: RefCell::default(),
             problems: replica.problems.reporter(),
         }
     }
@@ -125,8 +128,12 @@ impl Buckets {
         // The next put has to know of the room that would give way. Small versions can wait for the next review.
         let is_large = |version: &Rc<Entry>| version.bytes >= POSTED_BYTES_MIN;
         let is_setting = |entry: &Rc<Entry>| entry.path().as_str().starts_with(BUCKET_SETTINGS);
+        let has_settings = changes.came().any(is_setting);
+        if has_settings || state.erased_at() == state.applied() {
+            self.refusals.borrow_mut().clear();
+        }
         if changes.kept.iter().any(is_large)
-            || changes.came().any(is_setting)
+            || has_settings
             || (changes.went().next().is_some() && self.replica.is_reserve_reached())
         {
             self.post(state);
@@ -136,6 +143,14 @@ impl Buckets {
     /// Notes that the trash has got all removals of an entry.
     pub(crate) fn note_applied(&self, index: LogIndex) {
         self.notes.note_applied(index, self.is_following.get());
+    }
+
+    /// Notes that the past of a bucket has cost it a put.
+    pub fn note_refusal(&self, bucket: &str, limit: PastLimit) {
+        let pasts = &self.table.borrow().pasts;
+        let mut refusals = self.refusals.borrow_mut();
+        refusals.retain(|name, _| pasts.contains_key(name));
+        refusals.insert(bucket.into(), (limit, Core::current().now()));
     }
 
     /// Notes the budget that a member has announced. It counts until the last clone of `stream` is dropped.

@@ -163,7 +163,7 @@ fn a_promised_past_has_a_notice_before_it_refuses_its_bucket_and_leaves_room_to_
         firm_entries: mib,
         budget,
     };
-    let judged = |past: FirmPast| (past.refusal(), past.problem("a").map(|problem| problem.severity));
+    let judged = |past: FirmPast| (past.refusal(), past.problem("a", None).map(|problem| problem.severity));
     assert_eq!(judged(past(700, 0)), (None, None));
     assert_eq!(judged(past(730, 0)), (None, Some(Severity::Notice)));
     assert_eq!(judged(past(900, 0)), (Some(PastLimit::Disks), Some(Severity::Degraded)));

@@ -20,6 +20,8 @@ const LOST_MIN: Nanos = Nanos::from_secs(2);
 /// Age below which the loss of a version is a problem, and the time for which that is shown.
 const YOUNG: Nanos = Nanos::from_secs(3600);
 const SHOWN: Nanos = Nanos::from_secs(600);
+/// Time for which a refused put makes its bucket a problem.
+const REFUSAL_SHOWN: Nanos = Nanos::from_secs(60);
 /// Most buckets with a problem of their own.
 const NAMED_MAX: usize = 16;
 
@@ -52,7 +54,7 @@ impl Buckets {
                 }
             }
             shortened.take_if(|(at, _)| Core::current().now().since(*at) >= SHOWN);
-            let mut problems = if leads { self.firm_problems(&replica.manifest()) } else { Vec::new() };
+            let mut problems = self.firm_problems(&replica.manifest(), leads);
             problems.extend(shortened.as_ref().map(|(_, bucket)| shortened_problem(bucket)));
             self.problems.set(problems.into_iter().map(|problem| problem.in_shard(replica.id)));
             if !has_more {
@@ -84,12 +86,19 @@ impl Buckets {
         is_due.then_some(Tick { after: LogIndex(last.index), ran, surplus })
     }
 
-    /// Returns the problems of the buckets whose past may not give way, the worst first.
-    fn firm_problems(&self, state: &State) -> Vec<Problem> {
+    /// Returns the problems of the buckets whose past may not give way, the worst first. A follower tells only of its
+    /// own refusals.
+    fn firm_problems(&self, state: &State, leads: bool) -> Vec<Problem> {
         let table = self.table.borrow();
-        let buckets = table.pasts.keys().filter(|bucket| table.sizes.contains_key(&***bucket));
-        let mut problems =
-            Vec::from_iter(buckets.filter_map(|bucket| self.firm_past(state, bucket)?.problem(bucket)));
+        let refusals = self.refusals.borrow();
+        let problem = |bucket: &Rc<str>| {
+            let refusal =
+                refusals.get(bucket).filter(|(_, at)| Core::current().now().since(*at) < REFUSAL_SHOWN);
+            let is_judged = (leads || refusal.is_some()) && table.sizes.contains_key(&**bucket);
+            let past = is_judged.then(|| self.firm_past(state, bucket))??;
+            past.problem(bucket, refusal.map(|(limit, _)| *limit))
+        };
+        let mut problems = Vec::from_iter(table.pasts.keys().filter_map(problem));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         problems.truncate(NAMED_MAX);
         problems

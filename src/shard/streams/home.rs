@@ -7,10 +7,14 @@ use super::remote::Remote;
 use super::site::{Site, Terms};
 use super::state::Streams;
 use super::stream_draft::StreamDraft;
+use crate::base::ids::Nanos;
 use crate::net::transport::{Class, DialError, Peer, Purpose, Stream};
 use crate::shard::replica::{FullDisks, disk_failure};
 use crate::shard::types::change::ChangeError;
-use crate::uring::Priority;
+use crate::uring::{Core, Priority};
+
+/// Longest wait for the latest entries, before a node says that it has no room.
+const CATCH_UP: Nanos = Nanos::from_millis(500);
 
 /// Shard of a stream.
 pub(super) enum Home {
@@ -92,7 +96,13 @@ impl Home {
 
     /// Checks that this node could store so many bytes, after all that gives way to them. Nothing gives way yet.
     pub(super) async fn check_room(&self, bytes: u64) -> Result<(), ChangeError> {
-        let ask = async move |streams: &Streams| streams.replica.store.drafts.could_hold(bytes).await;
+        let ask = async move |streams: &Streams| {
+            let replica = &streams.replica;
+            // The client may have deleted a key or ended a promise, which this node has not applied yet.
+            replica.store.drafts.could_hold(bytes).await
+                || (replica.become_current(Core::current().now().plus(CATCH_UP)).await.is_some()
+                    && replica.store.drafts.could_hold(bytes).await)
+        };
         let fits = match self {
             Self::Here(streams) => Box::pin(ask(streams)).await,
             Self::There(_, shard) => Box::pin(shard.ask(ask)).await?,

@@ -1,8 +1,5 @@
 //! Tests that a promised past refuses its own bucket, and that any other past gives way.
 
-use std::thread::sleep;
-use std::time::Duration;
-
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
 use crate::processes::Place;
@@ -32,38 +29,23 @@ fn verdict(store: &Store) -> String {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_promised_past_refuses_its_own_bucket_after_a_notice_and_stays() {
+fn slow_a_promised_past_refuses_its_own_bucket_and_stays() {
     let place = Place::new();
     let Some((_disks, store)) = on_small_disks(&place) else { return };
     store.told(1, "bucket set busy --keep 7d");
     store.put(1, "busy/state", 0, 2 * MIB);
     let at = moment();
-    let mut had_notice = false;
-    let mut seeds = 1..;
-    // A budget that was made during a put may refuse the next one a moment early.
-    let refusal = store.fleet.wait_some("the verdict names the bucket", |_| {
-        let seed = seeds.next().expect("there are more");
-        let reply = store.request(1, "PUT /busy/state").send(&content(seed, 2 * MIB));
-        if seed > 25 && !had_notice {
-            // The leader judges the room once a second.
-            sleep(Duration::from_millis(1200));
-        }
-        let said = if seed > 25 { verdict(&store) } else { String::new() };
-        had_notice = had_notice || said.contains("will soon take no puts");
-        assert!(reply.status == 200 || reply.text().contains("--keep"), "{}", reply.text());
-        (reply.status != 200 && said.contains("busy takes no puts")).then_some(reply)
-    });
-    assert!(had_notice && refusal.status == 507, "{}", refusal.text());
+    let put = |seed| store.request(2, "PUT /busy/state").send(&content(seed, 2 * MIB));
+    let refusal = (1..100).map(put).find(|reply| reply.status != 200).expect("the disks are smaller");
+    assert!(refusal.status == 507 && refusal.text().contains("--keep"), "{}", refusal.text());
+    store.fleet.wait("the verdict names the bucket", |_| verdict(&store).contains("busy takes no puts"));
     store.put(2, "other/key", 1, 3 * MIB);
     store.done(1, "DELETE /busy/state", b"");
     store.told(1, &format!("bucket restore busy --at {at}"));
     assert!(store.done(3, "GET /busy/state", b"").body == content(0, 2 * MIB));
 
     store.told(1, "bucket set busy --keep off --yes");
-    // The other holders may not have applied the setting yet.
-    store.fleet.wait("the room of the past serves a put", |_| {
-        store.request(1, "PUT /busy/state").send(&content(100, 20 * MIB)).status == 200
-    });
+    store.put(1, "busy/state", 100, 20 * MIB);
     store.fleet.wait("the verdict is healthy", |_| verdict(&store).starts_with("healthy"));
 }
 
@@ -96,12 +78,16 @@ fn slow_a_promised_past_counts_toward_the_quota_once_for_each_content() {
     store.told(1, "bucket set busy --keep 7d --quota 1MiB");
     (0..10).for_each(|_| store.put(1, "busy/same", 1, 200_000));
     (2..6).for_each(|seed| store.put(1, "busy/changing", seed, 150_000));
+    store.put(1, "busy/changing", 7, 60_000);
+    store.fleet.wait("the verdict has a notice", |_| verdict(&store).contains("busy will soon take no puts"));
     let refusal = store.request(1, "PUT /busy/changing").send(&content(6, 200_000));
     assert!(
         refusal.error() == "403 QuotaExceeded" && refusal.text().contains("--keep"),
         "{}",
         refusal.text()
     );
+    store.fleet.wait("the verdict names the bucket", |_| verdict(&store).contains("busy takes no puts"));
     store.told(1, "bucket forget busy --yes");
+    store.fleet.wait("the verdict is healthy", |_| verdict(&store).starts_with("healthy"));
     store.put(1, "busy/changing", 6, 200_000);
 }
