@@ -36,6 +36,11 @@ impl Objects {
             }
         }
         let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
+        // A missing version hides all later ones from the announcements, so the wait for these would be in vain.
+        let are_hidden = batch.is_of_restore && self.replication.missing_versions() > 0;
+        if are_hidden && self.copies.has_majority(&ids).await {
+            return Ok(());
+        }
         // Announcements go by log entries, so a file that stays missing hides the others of its entry.
         if timeout > ANNOUNCED_WITHIN {
             let announced = self
