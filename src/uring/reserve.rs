@@ -60,6 +60,8 @@ pub struct Reserve {
     /// Time and result of the last look. A file system that does not answer refuses nothing.
     seen: Cell<Option<(Nanos, Option<Space>)>>,
     looks: Cell<u64>,
+    /// Number of the looks that were to show every change, which takes a commit on btrfs.
+    full_looks: Cell<u64>,
     looking: Semaphore,
     /// Room of the grants that exist.
     granted: Cell<Room>,
@@ -167,8 +169,18 @@ impl Reserve {
     /// Returns the admission for a folder's file system.
     #[must_use]
     pub fn on(dir: Dir) -> Self {
-        let (seen, looks, granted, used, is_late, committed_at) = Default::default();
-        Self { dir, seen, looks, looking: Semaphore::new(1), granted, used, is_late, committed_at }
+        let (seen, looks, full_looks, granted, used, is_late, committed_at) = Default::default();
+        Self {
+            dir,
+            seen,
+            looks,
+            full_looks,
+            looking: Semaphore::new(1),
+            granted,
+            used,
+            is_late,
+            committed_at,
+        }
     }
 
     /// Grants room, or returns `None` if a new look shows that there is none.
@@ -193,9 +205,14 @@ impl Reserve {
     pub async fn space(&self, is_short: impl Fn(Space) -> bool) -> Option<Space> {
         self.look_if_due().await;
         if is_short(self.ungranted()?) {
+            let before = self.full_looks.get();
             self.looking.room().await;
             let _turn = self.looking.take();
-            Box::pin(self.read(self.is_late.get())).await;
+            // Callers that wait at the same time share a look that has begun after their calls.
+            if self.full_looks.get() == before {
+                self.full_looks.set(before + 1);
+                Box::pin(self.read(self.is_late.get())).await;
+            }
         }
         self.ungranted()
     }

@@ -50,7 +50,8 @@ impl Buckets {
     pub(super) async fn review_forever(self: Rc<Self>) {
         let outvoted = self.replica.problems.reporter();
         loop {
-            let is_pressed = self.replica.has_new_formats() && self.review().await;
+            // Quick looks bring an outvoted node no room, and each costs a commit on btrfs.
+            let is_pressed = self.replica.has_new_formats() && self.review().await && !self.stays_outvoted();
             outvoted.set(self.outvoted_problem());
             if self.replica.stops_within(if is_pressed { PRESSED_LOOK } else { LOOK }).await {
                 return;
@@ -116,10 +117,13 @@ impl Buckets {
         }
     }
 
+    fn stays_outvoted(&self) -> bool {
+        self.outvoted_since.get().is_some_and(|since| Core::current().now().since(since) >= OUTVOTED_AFTER)
+    }
+
     /// Returns the problem of a node that is to keep nothing, and has to keep what the other voters do.
     fn outvoted_problem(&self) -> Option<Problem> {
-        let is_lasting = |since| Core::current().now().since(since) >= OUTVOTED_AFTER;
-        (self.rules.keep.is_zero() && self.outvoted_since.get().is_some_and(is_lasting)).then(|| {
+        (self.rules.keep.is_zero() && self.stays_outvoted()).then(|| {
             let what = "this node keeps old versions of buckets although its trash.keep_seconds is 0, because a \
                         majority of the shard's nodes keeps them";
             let remedy = "give all nodes the same trash.keep_seconds, or give the buckets `--keep off`";
