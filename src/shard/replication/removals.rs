@@ -21,6 +21,10 @@ use crate::uring::{Core, Permit, Priority, deadline, yield_now};
 /// Interval at which a segment that has to stay is checked. Readers release pins on any thread, and without a
 /// notification.
 const LOOK: Nanos = Nanos::from_millis(50);
+/// The interval grows by its length with each so many waiting segments, up to a largest multiple. Otherwise the
+/// checks would take the core from the landings for which a large deletion waits.
+const LOOKS_TOGETHER: usize = 1000;
+const LOOKS_SPREAD_MAX: usize = 20;
 /// Workers of a shard in any case, and at most with spare descriptors. They share their flushes.
 const WORKERS_MIN: usize = 8;
 const WORKERS_MAX: usize = 64;
@@ -74,6 +78,11 @@ impl Replication {
         if is_of_bucket && state.clock().is_some() { Past::Undated } else { Past::None }
     }
 
+    fn look_again(self: &Rc<Self>, removal: Removal) {
+        let spread = (self.removals.waiting.borrow().len() / LOOKS_TOGETHER).clamp(1, LOOKS_SPREAD_MAX);
+        self.wait_to_remove(removal, Nanos(LOOK.0 * spread as u64));
+    }
+
     fn wait_to_remove(self: &Rc<Self>, removal: Removal, time: Nanos) {
         let removals = &self.removals;
         let item = (Core::current().now().plus(time), removal);
@@ -99,7 +108,7 @@ impl Replication {
                 removals.free.borrow_mut().push_back(removal);
                 self.add_worker();
             } else {
-                self.wait_to_remove(removal, LOOK);
+                self.look_again(removal);
             }
             looks += 1;
             if looks.is_multiple_of(PAGE_ENTRIES_MAX) {
@@ -132,7 +141,7 @@ impl Replication {
             let Removal { id, failures, .. } = removal;
             // A reader or an object may have come while the segment waited for a worker.
             if !self.is_free(&mut removal) {
-                self.wait_to_remove(removal, LOOK);
+                self.look_again(removal);
                 continue;
             }
             self.pins.borrow_mut().remove(&id);
