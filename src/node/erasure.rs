@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::base::ids::{LogIndex, ShardId};
 use crate::node::root::layout::{beside, group_folder};
+use crate::node::root::shard_generation::list_name;
 use crate::node::shards::delete::may_have_segments;
 use crate::node::state::core_node::CoreNode;
 use crate::shard::types::erasure::{ErasureScope, NodeErasure, Remains};
@@ -58,7 +59,8 @@ async fn in_replica(node: &CoreNode, id: ShardId, index: LogIndex) -> Option<Rem
         .then(|| Remains::passing("it has a copy of the shard that is neither open nor deleted"))
 }
 
-/// Looks for files that only an operator removes: the log before a `rejoin`, and the quarantine.
+/// Looks for files that only an operator removes: the log before a `rejoin`, the quarantine, and the files that a
+/// recovery has left to this node alone.
 async fn set_aside(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> Result<Option<Remains>, Errno> {
     let config = &node.parts.config;
     let lasting = |path: &Path, what: &str| {
@@ -77,6 +79,12 @@ async fn set_aside(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> Res
         if may_be_of(scope, String::from_utf8_lossy(&why).lines().next().unwrap_or_default()) {
             return Ok(lasting(&folder.join(name), "is in the quarantine, and may be an erased version"));
         }
+    }
+    let list = list_name(shard);
+    let listed = read_whole(&node.root, &list).await?.unwrap_or_default();
+    if String::from_utf8_lossy(&listed).lines().any(|path| !path.is_empty() && may_be_of(scope, path)) {
+        let what = "lists files that may be erased versions, which have to go first";
+        return Ok(lasting(&config.root.join(list), what));
     }
     Ok(None)
 }

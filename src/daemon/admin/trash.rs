@@ -76,6 +76,9 @@ pub struct TrashEmptied {
     /// Buckets whose earlier versions stay, up to 100 of each shard. `POST /v1/buckets/forget` erases them.
     #[serde(default)]
     pub buckets_with_past: Vec<String>,
+    /// Shards with buckets of which no holder has answered. Their buckets may have earlier versions too.
+    #[serde(default)]
+    pub silent_shards: Vec<u32>,
 }
 
 pub(super) fn list(engine: &Engine, args: &TrashListBody) -> Result<TrashListing, Refusal> {
@@ -92,7 +95,8 @@ pub(super) fn content(engine: &Engine, args: &TrashContentBody) -> Result<Bytes,
 pub(super) fn empty(engine: &Engine, args: &TrashEmptyBody) -> Result<TrashEmptied, Refusal> {
     let shard = args.shard.map(|shard| known(engine, shard)).transpose()?;
     let gone = engine.admin().empty_trash(shard).wait().map_err(refused)?;
-    Ok(TrashEmptied { gone, buckets_with_past: buckets::with_past(engine, args.shard) })
+    let (buckets_with_past, silent_shards) = buckets::with_past(engine, args.shard);
+    Ok(TrashEmptied { gone, buckets_with_past, silent_shards })
 }
 
 /// Returns the other node that restores into a shard. One with buckets has no engine, so any writer will do.

@@ -2,6 +2,7 @@
 //!
 //! All members are asked, because a node that has given the shard up may still have files of it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
@@ -117,18 +118,22 @@ pub fn forget(engine: &Engine, body: ForgetBody) -> Result<Forgotten, Refusal> {
     })
 }
 
-/// Returns the buckets that have kept versions, as the members that answer know them.
-pub(crate) fn with_past(engine: &Engine, only: Option<u32>) -> Vec<String> {
-    let has_buckets = engine.admin().cluster().wait().is_ok_and(|cluster| !cluster.bucket_shards.is_empty());
-    if !has_buckets || check_new_formats(engine).is_err() {
-        return Vec::new();
+/// Returns the buckets that have kept versions, and the shards with buckets of which no holder answers.
+pub(crate) fn with_past(engine: &Engine, only: Option<u32>) -> (Vec<String>, Vec<u32>) {
+    let mut shards = engine.admin().cluster().wait().map(|cluster| cluster.bucket_shards).unwrap_or_default();
+    shards.retain(|shard| only.is_none_or(|only| only == *shard));
+    if shards.is_empty() || check_new_formats(engine).is_err() {
+        return Default::default();
     }
     let nodes = members::all(engine).unwrap_or_else(|_| vec![engine.config().node]);
     let answers = ask_each::<Vec<String>>(engine, &nodes, &Question::WithPast { shard: only });
-    let mut all = Vec::from_iter(answers.into_iter().filter_map(|(_, names)| names.ok()).flatten());
-    all.sort_unstable();
-    all.dedup();
-    all
+    let answers =
+        BTreeMap::from_iter(answers.into_iter().filter_map(|(node, names)| Some((node, names.ok()?))));
+    shards.retain(|shard| {
+        let holders = members::holders(engine, ShardId(*shard)).unwrap_or_default();
+        !holders.iter().any(|holder| answers.contains_key(holder))
+    });
+    (Vec::from_iter(BTreeSet::from_iter(answers.into_values().flatten())), shards)
 }
 
 /// Counts or erases the kept versions in this node's manifest.

@@ -1,4 +1,4 @@
-//! Tests restores on a sole node whose clock has fallen for good.
+//! Tests restores on a sole node whose clock has fallen for good, and commands on a host with a wrong clock.
 //!
 //! The log follows a fall after an hour of running time. libfaketime moves the node's steady clock too, so that the
 //! hour passes at once. All distances are positive, because the steady clock of a new machine is close to zero.
@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use super::calls::{moment, text_of};
 use crate::cluster::clock_jumps::with_clock;
 use crate::s3::store::Store;
-use support::binary::{errors, has_program, refused, succeeded, write};
+use support::binary::{errors, has_program, printed, refused, succeeded, write};
 use support::http::Reply;
 use support::s3::Request;
 use support::wait::PATIENCE;
@@ -72,6 +72,8 @@ fn slow_a_time_that_occurs_twice_is_refused_and_each_of_its_indexes_gives_its_st
     restart(&mut store, FALLEN);
     // The hour begins with the first entry after the fall.
     send(&store, FALLEN, "PUT /data/key", b"during the fall");
+    let shifted = run_with_clock(&store, "bucket restore data --yes --at 1s");
+    refused(&shifted, 1, "the clocks have fallen, and the shard still dates its changes");
     set_clock(&store, FOLLOWED);
     send(&store, FOLLOWED, "PUT /data/key", b"second");
     set_clock(&store, AHEAD);
@@ -90,4 +92,21 @@ fn slow_a_time_that_occurs_twice_is_refused_and_each_of_its_indexes_gives_its_st
         ));
         assert_eq!(send(&store, AHEAD, &format!("GET /{content}/key"), b"").text(), content);
     }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_wrong_clock_of_the_commands_host_hides_no_version() {
+    if !has_program("faketime") {
+        return support::skip("faketime, for a wrong clock");
+    }
+    let store = Store::found(1, "1");
+    store.told(1, "bucket create data");
+    store.done(1, "PUT /data/key", b"first");
+    store.done(1, "PUT /data/key", b"second");
+    set_clock(&store, AHEAD);
+    assert!(printed(&run_with_clock(&store, "trash list --since 1h")).contains("data/key"));
+    write(&store.fleet.root, "clock", b"-180m");
+    refused(&run_with_clock(&store, "bucket set data --keep 10s"), 2, "drops 1 version");
 }

@@ -119,6 +119,11 @@ fn slow_a_node_that_is_away_is_named_and_erases_a_deleted_bucket_when_it_returns
     refused(&output, 9, "node 2 may still have");
     assert!(both_outputs(&output).contains("raft.aside-1"));
     std::fs::remove_dir(&aside).expect("it is empty");
+    support::binary::write(&store.fleet.root, "node-1/only-here.shard-0000", b"sea/key\n");
+    store.told(1, "bucket forget lake");
+    support::binary::write(&store.fleet.root, "node-1/only-here.shard-0000", b"lake/key\nsea/key\n");
+    refused(&store.run(1, "bucket forget lake"), 9, "node 1 may still have");
+    std::fs::remove_file(store.fleet.root.join("node-1/only-here.shard-0000")).expect("it exists");
     support::binary::write(&store.fleet.root, "node-3/shard-0000/.ringway/quarantine/draft", b"unknown");
     refused(&store.run(1, "bucket forget lake"), 9, "node 3 may still have");
 }
@@ -127,14 +132,15 @@ fn slow_a_node_that_is_away_is_named_and_erases_a_deleted_bucket_when_it_returns
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_has_given_the_shard_up_takes_the_command_and_confirms_it() {
-    let store = Store::found(3, "1");
+    let mut store = Store::found(3, "1");
     store.fill(1, "lake");
     store.done(1, &format!("PUT /lake/{SECRET}/1"), SECRET.as_bytes());
     store.fleet.wait("all nodes have the key", |fleet| {
         fleet.numbers().all(|node| fleet.segments(node).join(format!("lake/{SECRET}/1")).exists())
     });
     store.fleet.retry_line(1, "cluster replicas 1 --yes");
-    let has_log = |node: &u64| store.fleet.root.join(format!("node-{node}/shard-0000/raft")).exists();
+    let root = store.fleet.root.clone();
+    let has_log = |node: &u64| root.join(format!("node-{node}/shard-0000/raft")).exists();
     store.fleet.wait("one node has the shard", |fleet| fleet.numbers().filter(has_log).count() == 1);
     let former = store.fleet.numbers().find(|node| !has_log(node)).expect("two have given it up");
     store.put_and_delete_secret("lake");
@@ -142,6 +148,10 @@ fn slow_a_node_that_has_given_the_shard_up_takes_the_command_and_confirms_it() {
     let done = store.told(former, &format!("bucket forget lake --key {SECRET}/1 --yes"));
     assert_eq!(done["confirmed"], json!([1, 2, 3]));
     store.expect_no_traces();
+
+    let holder = store.fleet.numbers().find(has_log).expect("one has it");
+    store.fleet.kill(holder);
+    refused(&store.run(former, "trash empty --yes"), 9, "no holder of shard 0 answers");
 }
 
 #[cfg(feature = "all-tests")]

@@ -1,6 +1,6 @@
 //! Time for which a bucket keeps its versions, and the versions that a shorter time drops.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ringway::admin::trash::{TrashSelection, TrashedFile};
 use ringway::internal::buckets::BUCKET_RECORDS;
@@ -39,7 +39,8 @@ pub(super) fn loss_by_keeping(
         let unknown = format!("this may drop versions of bucket {bucket}, whose holders do not answer");
         return Ok((!listed.silent_shards.is_empty()).then_some(unknown));
     };
-    let of_nodes = endpoint.get::<routes::Status>()?.trash.keep_seconds;
+    let status = endpoint.get::<routes::Status>()?;
+    let of_nodes = status.trash.keep_seconds;
     let seconds = keep.unwrap_or(of_nodes);
     let gives_promise_up = keep.is_none() && row.keep_seconds.is_some_and(|before| before > 0);
     // The time of another node may be longer than that of this one, so only the bucket's own time is compared.
@@ -52,12 +53,14 @@ pub(super) fn loss_by_keeping(
     selection.paths.insert(bucket.to_owned());
     selection.paths.insert(format!("{BUCKET_RECORDS}{bucket}"));
     let trash = trashed(endpoint, row.shard, &selection)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    // This host's clock may be behind, and the versions age by the time of the nodes.
+    let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = own.max(Duration::from_nanos(status.agreed_time_nanos.unwrap_or(0))).as_secs();
     let (dropped, others): (Vec<_>, Vec<_>) = trash
         .files
         .iter()
         .filter(|file| file.pending || !file.nodes.is_empty())
-        .partition(|file| file.removed_at.saturating_add(seconds) <= now + SOON_SECONDS);
+        .partition(|file| seconds == 0 || file.removed_at.saturating_add(seconds) <= now + SOON_SECONDS);
     let time = if seconds == 0 { "no time".to_owned() } else { in_words(seconds) };
     let drops =
         |what| format!("this keeps the versions of bucket {bucket} for {time}, and drops {what} for good");

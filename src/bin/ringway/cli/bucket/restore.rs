@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, cluster_client};
+use crate::cli::client::time::TypedTime;
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print, shown, write};
@@ -39,8 +40,8 @@ pub(crate) struct RestoreBucket {
     name: String,
     /// Time of the state: an age such as 2h, or a time such as 14:05, "yesterday 14:05:30" or 2026-12-24T18:00:00Z. A
     /// time without a zone is local.
-    #[arg(long, value_name = "TIME", value_parser = time, required_unless_present = "from")]
-    at: Option<Time>,
+    #[arg(long, value_name = "TIME", value_parser = TypedTime::parse, required_unless_present = "from")]
+    at: Option<TypedTime>,
     /// Last log entry of the state, for a time that occurs twice because the clocks fell. The command names both.
     #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
     index: Option<u64>,
@@ -60,13 +61,6 @@ pub(crate) struct RestoreBucket {
     partial: bool,
     #[command(flatten)]
     consent: Consent,
-}
-
-/// Time as it was typed, and since 1970.
-#[derive(Clone, Debug)]
-struct Time {
-    words: String,
-    since_epoch: Duration,
 }
 
 /// Output of the command.
@@ -101,7 +95,7 @@ pub(super) fn run(args: &RestoreBucket, output: Output, quiet: bool) -> Result<(
     // No key begins with a slash.
     let prefix = args.prefix.trim_start_matches('/');
     let typed = args.at.as_ref();
-    let exact = typed.filter(|_| args.from.is_none()).map(|time| in_cluster(time, &args.node)).transpose()?;
+    let exact = typed.filter(|_| args.from.is_none()).map(|time| time.in_cluster(&args.node)).transpose()?;
     let at = exact.or(typed.map(|time| time.since_epoch)).map(|time| time.as_secs());
     let saved = args
         .from
@@ -242,18 +236,6 @@ fn source_name(text: &str) -> Result<String, String> {
     let has_key = text.trim().trim_start_matches("s3://").trim_end_matches('/').contains('/');
     bucket_name(text)
         .map_err(|why| if has_key { why + "; `restore` takes the rest as --prefix" } else { why })
-}
-
-fn time(text: &str) -> Result<Time, String> {
-    Ok(Time { words: text.trim().to_owned(), since_epoch: moment::parse(text)? })
-}
-
-/// Returns a time since 1970. An age counts from the time on which the nodes agree, because this host may be wrong.
-fn in_cluster(time: &Time, node: &WriteArgs) -> Result<Duration, Failure> {
-    let Some(age) = moment::age(&time.words) else { return Ok(time.since_epoch) };
-    let agreed = cluster_client(node)?.retry::<routes::Status>(&routes::NoBody)?.agreed_time_nanos;
-    let before = |present| Duration::from_secs(Duration::from_nanos(present).saturating_sub(age).as_secs());
-    Ok(agreed.map_or(time.since_epoch, before))
 }
 
 fn request_bytes(key: &BucketVersion) -> usize {

@@ -21,6 +21,7 @@ use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, cluster_client, write_client_within};
+use crate::cli::client::time::TypedTime;
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::moment;
@@ -61,8 +62,8 @@ pub(crate) struct Selected {
     shard: Option<u32>,
     /// Only files removed since then: an age such as 15m or 1d, or a time such as 14:05, "2026-12-24 18:00" or
     /// 2026-12-24T18:00:00Z. A time without a zone is local.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse_second)]
-    since: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = TypedTime::parse)]
+    since: Option<TypedTime>,
     /// Only the version with this id, as `list` shows it.
     #[arg(long, value_name = "ID")]
     segment: Option<SegmentId>,
@@ -124,6 +125,7 @@ struct Emptied {
     files: u64,
     bytes: u64,
     buckets_with_past: Vec<String>,
+    silent_shards: Vec<u32>,
 }
 
 /// Trashes of a cluster, as a node's admin endpoint shows them.
@@ -167,7 +169,9 @@ impl Remote {
             let why = format!("{path:?} is no path below the shard's directory; `--since` selects all files");
             return Err(Failure::new(Exit::Usage, why));
         }
-        (selection.since, selection.segment) = (args.since, args.segment.map(|id| id.to_string()));
+        let since = args.since.as_ref().map(|time| time.in_cluster(&args.node)).transpose()?;
+        selection.since = since.map(|time| time.as_secs());
+        selection.segment = args.segment.map(|id| id.to_string());
         let body = TrashListBody { shard: args.shard.unwrap_or(0), after: None, skipped: Vec::new() };
         let first = self.endpoint.call::<routes::Trash>(&body)?;
         let shards = match args.shard {
@@ -416,12 +420,20 @@ fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
     let endpoint = write_client_within(&args.node, WORK_TIMEOUT)?;
     args.consent.ask(|| loss_by_emptying(&endpoint, args.shard))?;
     let body = TrashEmptyBody { shard: args.shard };
-    let TrashEmptied { gone, buckets_with_past } = endpoint.call::<routes::EmptyTrash>(&body)?;
-    let emptied = Emptied { files: gone.files, bytes: gone.bytes, buckets_with_past };
+    let TrashEmptied { gone, buckets_with_past, silent_shards } =
+        endpoint.call::<routes::EmptyTrash>(&body)?;
+    let emptied = Emptied { files: gone.files, bytes: gone.bytes, buckets_with_past, silent_shards };
     print(output, &emptied, |out| {
         writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
     })?;
-    let [first, others @ ..] = &emptied.buckets_with_past[..] else { return Ok(()) };
+    let [first, others @ ..] = &emptied.buckets_with_past[..] else {
+        let Some(shard) = emptied.silent_shards.first() else { return Ok(()) };
+        let why = format!(
+            "no holder of shard {shard} answers, so earlier versions of its buckets may stay; \
+             `ringway bucket forget` erases them on all nodes"
+        );
+        return Err(Failure::new(Exit::Incomplete, why));
+    };
     let more = if others.is_empty() { "" } else { " and of others" };
     let why = format!(
         "the earlier versions of bucket {first}{more} are in no trash, and stay; \

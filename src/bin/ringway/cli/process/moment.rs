@@ -53,11 +53,6 @@ pub(crate) fn age(text: &str) -> Option<Duration> {
     units::duration(text.strip_suffix(" ago").unwrap_or(text))
 }
 
-/// Returns the second since 1970 that has the time of an age or a date.
-pub(crate) fn parse_second(text: &str) -> Result<u64, String> {
-    parse(text).map(|time| time.as_secs())
-}
-
 /// Returns a time in UTC, as `parse` takes it.
 pub(crate) fn text(time: Duration) -> String {
     humantime::format_rfc3339(UNIX_EPOCH + time.min(Duration::from_secs(SECONDS_MAX))).to_string()
