@@ -77,6 +77,8 @@ impl<Zone: TimeZone> Clock<Zone> {
             return since_epoch(&time);
         }
         let zoned = UTC_NAMES.iter().fold(text.to_ascii_uppercase(), |text, name| text.replace(name, "Z"));
+        // `date -Ins` writes a comma before the fraction of a second.
+        let zoned = if zoned.contains(' ') { zoned } else { zoned.replace(',', ".") };
         let date = |found: &Parsed| found.to_naive_datetime_with_offset(0).ok();
         let midnight = || Some((text.parse::<NaiveDate>().ok()?.and_time(NaiveTime::MIN), None));
         if let Some((time, offset)) = fields(&zoned, &FORMS, date).or_else(midnight) {
@@ -254,6 +256,7 @@ mod tests {
             "60 min ago",
             "2026-12-24T18:00:00Z",
             "2026-12-24T18:00:00.734512Z",
+            "2026-12-24T18:00:00,734512000+00:00",
             "2026-12-24T19:00:00+01:00",
             "2026-12-24 13:00:00 -0500",
             "2026-12-24 18:00 UTC",
