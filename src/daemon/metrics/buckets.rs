@@ -25,7 +25,7 @@ pub(super) const FAMILIES: &[Family] = &[
     ),
     gauge(
         "ringway_bucket_quota_bytes",
-        "Most bytes of a bucket's keys and parts, if it has a quota.",
+        "Most bytes of a bucket's keys, parts and promised versions, if it has a quota.",
         Read::Bucket(|row| row.quota_bytes),
     ),
     gauge(

@@ -185,7 +185,7 @@ function showBuckets() {
   const all = [...overview.buckets ?? []].sort((one, other) => other.bytes + other.trash_bytes - one.bytes - one.trash_bytes);
   const state = (row) => (row.is_deleted ? "deleted" : row.is_restoring ? "restore unfinished" : null);
   const keep = (seconds) => (seconds == null ? "default" : seconds ? time(seconds) : "off");
-  const share = (row) => Math.floor(100 * (row.bytes + row.upload_bytes) / row.quota_bytes);
+  const share = (row) => Math.floor(100 * (row.bytes + row.upload_bytes + row.promised_bytes) / row.quota_bytes);
   const quota = (row) => (row.quota_bytes ? `${share(row)} % of ${size(row.quota_bytes)}` : null);
   at("with-buckets").hidden = !all.length;
   at("all-buckets").hidden = all.length <= ROWS_MAX;

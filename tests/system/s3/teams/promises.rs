@@ -80,6 +80,9 @@ fn slow_a_promised_past_counts_toward_the_quota_once_for_each_content() {
     (2..6).for_each(|seed| store.put(1, "busy/changing", seed, 150_000));
     store.put(1, "busy/changing", 7, 60_000);
     store.fleet.wait("the verdict has a notice", |_| verdict(&store).contains("busy will soon take no puts"));
+    // The keys alone take a quarter of it.
+    let shown = support::binary::printed(&store.run(1, "bucket list busy"));
+    assert!(shown.contains("quota:         8") && shown.contains("% of 1.00 MiB"), "{shown}");
     let refusal = store.request(1, "PUT /busy/changing").send(&content(6, 200_000));
     assert!(
         refusal.error() == "403 QuotaExceeded" && refusal.text().contains("--keep"),

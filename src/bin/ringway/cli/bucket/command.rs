@@ -133,9 +133,13 @@ fn quota(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| Unit::Bytes.explain(text, "give a size above 0, such as 500GiB or 2TiB, or `off`"))
 }
 
+fn quota_use(row: &BucketRow) -> u64 {
+    row.bytes + row.upload_bytes + row.promised_bytes
+}
+
 fn quota_text(row: &BucketRow) -> String {
     let Some(quota) = row.quota_bytes.filter(|quota| *quota > 0) else { return "-".to_owned() };
-    let percent = u128::from(row.bytes + row.upload_bytes) * 100 / u128::from(quota);
+    let percent = u128::from(quota_use(row)) * 100 / u128::from(quota);
     format!("{percent}% of {}", bytes(quota))
 }
 
@@ -183,7 +187,7 @@ fn set(args: SetBucket, output: Output) -> Result<(), Failure> {
     print(output, &done, |out| write_settings(out, &args))?;
     let listed = endpoint.get::<routes::Buckets>().map(|all| all.buckets).unwrap_or_default();
     let Some(row) = listed.iter().find(|row| row.name == done.bucket) else { return Ok(()) };
-    let used = row.bytes + row.upload_bytes;
+    let used = quota_use(row);
     if args.quota.is_some_and(|quota| quota > 0 && used >= quota) {
         log::say(&format!("the bucket has {} already, so it takes no further bytes", bytes(used)));
     }
