@@ -30,12 +30,16 @@ impl LocalBuckets<'_> {
     /// Returns the buckets of each shard that has any, in its manifest or in the trash. No key is read.
     pub fn figures(self) -> Result<Vec<ShardBuckets>, NoAnswer> {
         let shards = (0..self.0.config().shards).filter_map(|id| self.0.shard(ShardId(id)).ok());
+        let trash = self.trash()?;
         let ask = |shard: Shard| {
             let records = self.0.local::<OldestRecords>();
-            (shard.id(), shard.ask(async move |shard| Ok::<_, LocateError>(live_buckets(shard, &records))))
+            let trashed = trash.iter().flat_map(|trash| trash.buckets(shard.id()));
+            let trashed = Vec::from_iter(trashed.filter(|one| one.room.inodes > 0).map(|one| one.bucket));
+            let figures =
+                shard.ask(async move |shard| Ok::<_, LocateError>(live_buckets(shard, &records, trashed)));
+            (shard.id(), figures)
         };
         let asked = Vec::from_iter(shards.map(ask));
-        let trash = self.trash()?;
         let mut all = Vec::new();
         for (id, reply) in asked {
             let mut figures = reply.wait().unwrap_or(ShardBuckets { shard: id.0, ..ShardBuckets::default() });
@@ -136,7 +140,7 @@ impl LocalBuckets<'_> {
     }
 }
 
-fn live_buckets(shard: &shard::Shard, records: &OldestRecords) -> ShardBuckets {
+fn live_buckets(shard: &shard::Shard, records: &OldestRecords, trashed: Vec<String>) -> ShardBuckets {
     let state = shard.replica.manifest();
     let live = shard.buckets.sizes().into_iter().filter_map(|(name, size)| {
         let of = |folder: &str| state.by_path(&format!("{folder}{name}"));
@@ -161,7 +165,7 @@ fn live_buckets(shard: &shard::Shard, records: &OldestRecords) -> ShardBuckets {
         applied: Some(state.applied().0),
         era: state.clock().map(|clock| clock.era.time),
         live: live.collect(),
-        pasts: kept_pasts(shard, records),
+        pasts: kept_pasts(shard, records, trashed),
         ..ShardBuckets::default()
     }
 }

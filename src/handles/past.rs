@@ -127,14 +127,18 @@ pub fn kept_page(state: &State, bucket: &str, prefix: &str, after: VersionId) ->
     Some(page)
 }
 
-/// Returns the past of each bucket of a shard that exists or has versions.
-pub(super) fn kept_pasts(shard: &shard::Shard, records: &OldestRecords) -> Vec<KeptPast> {
+/// Returns the past of each bucket of a shard that exists, has versions, or is one of those in the trash.
+pub(super) fn kept_pasts(
+    shard: &shard::Shard,
+    records: &OldestRecords,
+    trashed: Vec<String>,
+) -> Vec<KeptPast> {
     let state = shard.replica.manifest();
     let known = records.0.lock().remove(&shard.id()).unwrap_or_default();
     let mut found = BTreeMap::new();
     let sizes = BTreeMap::from_iter(shard.buckets.pasts());
     let live = shard.buckets.sizes().into_iter().map(|(name, _)| name);
-    let names = BTreeSet::from_iter(live.chain(state.buckets_with_past().map(str::to_owned)));
+    let names = BTreeSet::from_iter(live.chain(state.buckets_with_past().map(str::to_owned)).chain(trashed));
     let pasts = Vec::from_iter(names.into_iter().filter_map(|name| {
         let horizon = horizon_of(&state, &name)?;
         let live = state.by_path(&format!("{BUCKET_RECORDS}{name}"));

@@ -12,6 +12,7 @@ use super::members::{self, Question, WITHIN, ask, ask_each};
 use crate::base::ids::{LogIndex, ShardId};
 use crate::daemon::http::{Refusal, invalid, not_found, unavailable};
 use crate::flows::migrate::check_new_formats;
+use crate::handles::buckets::LocalBuckets;
 use crate::handles::engine::Engine;
 use crate::node::erasure::{count_trashed, erase_here};
 use crate::s3::path_of;
@@ -118,7 +119,8 @@ pub fn forget(engine: &Engine, body: ForgetBody) -> Result<Forgotten, Refusal> {
     })
 }
 
-/// Returns the buckets that have kept versions, and the shards with buckets of which no holder answers.
+/// Returns the buckets that have versions in a manifest or in this node's trash, and the shards with buckets of which
+/// no holder answers.
 pub(crate) fn with_past(engine: &Engine, only: Option<u32>) -> (Vec<String>, Vec<u32>) {
     let mut shards = engine.admin().cluster().wait().map(|cluster| cluster.bucket_shards).unwrap_or_default();
     shards.retain(|shard| only.is_none_or(|only| only == *shard));
@@ -133,7 +135,10 @@ pub(crate) fn with_past(engine: &Engine, only: Option<u32>) -> (Vec<String>, Vec
         let holders = members::holders(engine, ShardId(*shard)).unwrap_or_default();
         !holders.iter().any(|holder| answers.contains_key(holder))
     });
-    (Vec::from_iter(BTreeSet::from_iter(answers.into_values().flatten())), shards)
+    let own = LocalBuckets(engine).figures().unwrap_or_default().into_iter();
+    let trashed = own.filter(|one| only.is_none_or(|only| only == one.shard)).flat_map(|one| one.trashed);
+    let trashed = trashed.filter(|bucket| bucket.files > 0).map(|bucket| bucket.name);
+    (Vec::from_iter(BTreeSet::from_iter(answers.into_values().flatten().chain(trashed))), shards)
 }
 
 /// Counts or erases the kept versions in this node's manifest.

@@ -48,7 +48,10 @@ pub struct BucketRow {
     pub uploads: u64,
     /// Size of the parts of those uploads. It counts for the quota too.
     pub upload_bytes: u64,
-    /// Most bytes of the keys and parts.
+    /// Space that is charged for the versions that `keep_seconds` promises. It counts for the quota too.
+    #[serde(default)]
+    pub promised_bytes: u64,
+    /// Most bytes of the keys, parts and promised versions.
     #[serde(default)]
     pub quota_bytes: Option<u64>,
     /// Number of the rules of expiry that are enabled.
@@ -189,7 +192,9 @@ pub(super) fn rows(told: &Told) -> Vec<BucketRow> {
                 (one, BTreeMap::from_iter(one.trashed.iter().map(|bucket| (&*bucket.name, bucket))))
             }));
         let with_files = nodes.values().flat_map(|one| &one.trashed).filter(|bucket| bucket.files > 0);
-        let pasts = BTreeMap::from_iter(manifest.pasts.iter().map(|past| (&*past.name, past)));
+        // A bucket whose versions are all in trashes has its horizon told only by the nodes with such a trash.
+        let empty = nodes.values().flat_map(|one| &one.pasts).filter(|past| past.versions == 0);
+        let pasts = BTreeMap::from_iter(empty.chain(&manifest.pasts).map(|past| (&*past.name, past)));
         let with_versions = manifest.pasts.iter().filter(|past| past.versions > 0).map(|past| &*past.name);
         let deleted = with_versions.chain(with_files.map(|bucket| &*bucket.name));
         let names = BTreeSet::from_iter(live.keys().copied().chain(deleted));
@@ -235,14 +240,15 @@ fn row(
         bytes: present.bytes,
         uploads: present.uploads,
         upload_bytes: present.upload_bytes,
+        promised_bytes: past.filter(|_| present.keep_seconds > Some(0)).map_or(0, |past| past.bytes),
         quota_bytes: present.quota_bytes,
         expiry_rules: present.expiry_rules,
         trash_files: past.map_or(0, |past| past.versions) + noted.fullest.map_or(0, |one| one.files),
         trash_bytes: past.map_or(0, |past| past.bytes) + noted.fullest.map_or(0, |one| one.bytes),
         keep_seconds: match (live, past) {
             (Some(live), _) => live.keep_seconds,
-            (None, Some(past)) => past.keep_seconds,
-            (None, None) => noted.fullest.and_then(|one| one.keep_seconds),
+            (None, Some(past)) if past.versions > 0 => past.keep_seconds,
+            (None, _) => noted.fullest.and_then(|one| one.keep_seconds),
         },
         restorable_since: since.map(|time| time.div_ceil(Nanos::SECOND.0)),
         shard: manifest.shard,

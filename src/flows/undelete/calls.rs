@@ -24,9 +24,14 @@ impl EngineAdmin<'_> {
     }
 
     /// Removes the files in this node's trash for good: those of one shard, or all. Returns their number and size.
+    /// From level 20 on, the earlier versions of a bucket's keys stay.
     pub fn empty_trash(self, shard: Option<ShardId>) -> Reply<TrashStatus, TrashError> {
         ask_core(self.engine.first_core(), async move |node| match &node.trash {
-            Some(trash) => trash.empty(shard).await.map_err(TrashError::disk),
+            Some(trash) => {
+                // Below that level, no other command erases them.
+                let spares_buckets = node.admission.placement().is_none_or(|now| now.has_new_formats);
+                trash.empty(shard, spares_buckets).await.map_err(TrashError::disk)
+            }
             None => Ok(TrashStatus::default()),
         })
     }

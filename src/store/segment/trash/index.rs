@@ -401,21 +401,24 @@ impl Table {
     }
 
     /// Takes some notes of a shard out, after a version. Returns the last one, and those whose files the caller has to
-    /// unlink. Notes of files that are still to come stay.
+    /// unlink. Notes of files that are still to come stay, and so do those that `stays` names.
     pub(super) fn take_after(
         &mut self,
         shard: ShardId,
         after: Option<SegmentVersion>,
+        stays: impl Fn(&TrashNote) -> bool,
     ) -> Option<(SegmentVersion, Vec<TrashNote>)> {
         let bin = self.bins.get_mut(&shard)?;
         bin.trouble = None;
         let rest = bin.items.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        let page: Vec<_> = rest.take(TAKEN_MAX).map(|(version, (_, state))| (*version, *state)).collect();
-        let last = page.last()?.0;
+        let page = Vec::from_iter(rest.take(TAKEN_MAX));
+        let last = *page.last()?.0;
+        let ended =
+            page.into_iter().filter(|(_, (note, state))| *state != TrashState::Expected && !stays(note));
+        let ended = Vec::from_iter(ended.map(|(version, (_, state))| (*version, *state)));
         bin.is_distrusted = true;
-        let ended = page.into_iter().filter(|(_, state)| *state != TrashState::Expected);
         let file = |(version, state)| self.forget(shard, version).filter(|_| state == TrashState::Kept);
-        Some((last, ended.filter_map(file).collect()))
+        Some((last, ended.into_iter().filter_map(file).collect()))
     }
 
     pub(super) fn item(&self, shard: ShardId, version: SegmentVersion) -> Option<&(TrashNote, TrashState)> {

@@ -9,6 +9,7 @@ use crate::uring::{Core, Dir, Errno, Room, Space, yield_now};
 
 use super::folder::Trash;
 use super::index::{Loss, TrashState, charge};
+use super::note::TrashNote;
 use super::rules::TrashStatus;
 use super::surplus::Lack;
 use crate::store::segment::private_names::SegmentVersion;
@@ -124,18 +125,20 @@ impl Trash {
         }
     }
 
-    /// Unlinks all files of one shard's trash, or of all shards. Returns their number and their space.
+    /// Unlinks all files of one shard's trash, or of all shards. Returns their number and their space. With
+    /// `spares_buckets`, the versions of buckets stay.
     ///
     /// # Errors
     /// The kernel's error for a file that is still there. The other files were unlinked.
-    pub async fn empty(&self, only: Option<ShardId>) -> Result<TrashStatus, Errno> {
+    pub async fn empty(&self, only: Option<ShardId>, spares_buckets: bool) -> Result<TrashStatus, Errno> {
+        let stays = |note: &TrashNote| spares_buckets && note.bucket().is_some();
         let shards: Vec<ShardId> = self.index().lock().bins.keys().copied().collect();
         let mut gone = TrashStatus::default();
         let mut result = self.unlink_left().await;
         for shard in shards.into_iter().filter(|shard| only.is_none_or(|only| only == *shard)) {
             let mut after = None;
             loop {
-                let Some((last, notes)) = self.index().lock().take_after(shard, after) else { break };
+                let Some((last, notes)) = self.index().lock().take_after(shard, after, stays) else { break };
                 after = Some(last);
                 gone.files += notes.len() as u64;
                 gone.bytes += notes.iter().map(|note| charge(note.bytes)).sum::<u64>();

@@ -58,6 +58,9 @@ fn a_forgotten_key_is_in_no_file_and_a_restore_brings_only_the_others() {
     refused(&store.run(1, "bucket forget sea --yes"), 1, "there is no bucket");
     refused(&store.run(1, "bucket forget lake --key /a --yes"), 2, "begins with `/`");
     assert!(store.traces(1).iter().any(|path| path.contains("raft/log-")));
+    for typed in [format!("lake/{SECRET}/1"), format!("{SECRET}/"), format!("{SECRET}/*")] {
+        refused(&store.run(1, &format!("bucket forget lake --key {typed} --yes")), 1, "takes one whole key");
+    }
 
     let done = store.told(1, &format!("{forget} --yes"));
     assert_eq!(json!([done["versions"], done["confirmed"], done["unconfirmed"]]), json!([3, [1], []]));
@@ -202,4 +205,29 @@ fn slow_a_full_disk_takes_settings_and_an_erasure() {
     store.expect_no_traces();
     store.fleet.kill(1);
     drop(disk);
+}
+
+/// `trash empty` removed promised versions, and said that they stay. The list had no time for the deleted bucket.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_past_from_before_the_level_is_listed_and_outlasts_an_emptying_of_the_trash() {
+    let mut store = Store::prepare(crate::cluster::fleet::Fleet::temporary(1).at_level(19), "1");
+    store.fleet.found();
+    let (before, at) = store.fill(1, "lake");
+    store.told(1, "bucket set lake --keep 7d");
+    store.remove(1, "lake");
+    store.fleet.wait("the trash has the keys", |_| store.row(1, "lake")["trash_files"].as_u64() >= Some(5));
+    let since = store.row(1, "lake")["restorable_since"].take();
+    store.fleet.stop(1);
+    store.fleet.level = None;
+    store.fleet.start(1);
+    store.fleet.retry_line(1, "members raise-level");
+    store.fill(1, "sea");
+
+    refused(&store.run(1, "trash empty --yes"), 9, "`ringway bucket forget lake`");
+    assert!(since.is_u64());
+    assert_eq!(store.row(1, "lake")["restorable_since"], since);
+    store.told(1, &format!("bucket restore lake --at {at}"));
+    assert!(store.keys(1, "lake") == Some(before));
 }

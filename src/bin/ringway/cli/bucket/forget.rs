@@ -5,10 +5,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ringway::admin::trash::TrashSelection;
 
 use super::restore::bucket_name;
 use crate::cli::client::args::{Within, WriteArgs};
 use crate::cli::client::endpoint::{Endpoint, cluster_client};
+use crate::cli::files::trash::trashed;
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
@@ -54,13 +56,33 @@ pub(super) fn run(args: &ForgetBucket, output: Output) -> Result<(), Failure> {
     }
     print(output, &done, |out| write_done(out, args, &done))?;
     if done.unconfirmed.is_empty() {
-        return Ok(());
+        return check_key(&endpoint, args, &done);
     }
     let nodes = numbers(&Vec::from_iter(done.unconfirmed.iter().map(|one| one.node)));
     let why = format!(
         "node {nodes} may still have the erased versions; repeat the command until every node has confirmed"
     );
     Err(Failure::new(Exit::Incomplete, why))
+}
+
+/// Fails if the key had nothing, and was meant as a folder or as a path with the bucket, which has versions.
+fn check_key(endpoint: &Endpoint, args: &ForgetBucket, done: &Forgotten) -> Result<(), Failure> {
+    let Some(key) = args.key.as_ref().filter(|_| done.versions == 0 && !done.has_present) else {
+        return Ok(());
+    };
+    let folder = format!("{}/", args.name);
+    let plain = key.trim_end_matches(['*', '/']);
+    let mut meant = TrashSelection::default();
+    meant.paths.extend(plain.starts_with(&folder).then(|| plain.to_owned()));
+    meant.paths.extend((plain != key).then(|| format!("{folder}{plain}").trim_end_matches('/').to_owned()));
+    if meant.paths.is_empty() {
+        return Ok(());
+    }
+    let Some(kept) = trashed(endpoint, done.shard, &meant)?.files.into_iter().next() else { return Ok(()) };
+    Err(Failure::failed(format!(
+        "no version has the key {key:?}, and those of {:?} stay; `--key` takes one whole key, without its bucket",
+        kept.path.strip_prefix(&folder).unwrap_or(&kept.path)
+    )))
 }
 
 /// Says which versions would go. Returns `None` if it is certain that none would.

@@ -436,7 +436,7 @@ fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
     };
     let more = if others.is_empty() { "" } else { " and of others" };
     let why = format!(
-        "the earlier versions of bucket {first}{more} are in no trash, and stay; \
+        "the earlier versions of bucket {first}{more} stay; \
          `ringway bucket forget {first}` erases them on all nodes"
     );
     Err(Failure::new(Exit::Incomplete, why))
