@@ -14,6 +14,7 @@ use crate::base::broken::{self, Broken};
 use crate::base::buckets::{BUCKET_RECORDS, bucket_of, is_bucket_state};
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::{BACKOFF, PAGE_ENTRIES_MAX};
+use crate::shard::types::absence::Absence;
 use crate::state::manifest::Entry;
 use crate::store::segment::{CUTS_FOLDER, Past, TrashCause};
 use crate::uring::{Core, Permit, Priority, deadline, yield_now};
@@ -175,9 +176,15 @@ impl Replication {
         *is_offered = *is_offered || self.offer_as_donor(*id);
         let store = &self.replica.store;
         let has_no_file = || store.inventory.root_of(*id).is_none() && !store.staging.has_any_staged(*id);
+        // The record of a file that is gone stays, so only the search of each version tells that it has no use.
+        let was_searched = |content: &Content| {
+            let is_lost =
+                |id: &SegmentId| content.sourceless.contains(id) && self.absence(*id) == Some(Absence::Lost);
+            store.inventory.record(*id).is_none() && content.objects.iter().all(is_lost)
+        };
         // Versions come last, and a lost one never does. A key without a file has nothing to give them.
         let is_useless = |content: &Content| {
-            has_no_file()
+            (has_no_file() || was_searched(content))
                 && content.objects.iter().all(|id| id.is_kept())
                 && !broken::is(Broken::LostKeyStaysDonor)
         };

@@ -97,6 +97,10 @@ fn a_version_between_the_deletions_of_two_lost_keys_is_restored() {
             scene.until(60, |scene| is_lost(scene, &first) && is_lost(scene, &second) && is_held(scene))?
         );
 
+        let is_rid =
+            |scene: &Scene, node| scene.cluster.shard(node, SHARD).is_some_and(|one| one.leaving() == 0);
+        assert!(scene.until(10, |scene| nodes.iter().all(|node| is_rid(scene, *node)))?);
+
         let shard = scene.handle(scene.leader).within(secs(5));
         if scene.cluster.answer_of(shard.commit(Scene::restoring(&[sound])))?.is_err() {
             return Ok(false);
