@@ -167,6 +167,8 @@ impl<H: Host> Keeper<H> {
         self.unclosed = Unclosed::default();
         self.take_logs_over()?;
         self.take_stock(&mut tenure).await?;
+        // A node whose groups have just opened again may know neither of the next writer nor of its cuts.
+        self.barrier().await?;
         if self.shard.writer() != Some(epoch) || self.last_head().await? != self.tree.head {
             return Err(Trouble::Outdated);
         }
