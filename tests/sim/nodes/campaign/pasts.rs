@@ -153,6 +153,10 @@ impl Run {
         is_due(&state, first.index).then_some(first)
     }
 
+    fn has_model(&self, shard: ShardId) -> bool {
+        self.cluster.checks.borrow().past(shard).goes_on()
+    }
+
     fn last_entry(&self, shard: ShardId) -> LogIndex {
         self.cluster.checks.borrow().past(shard).applied
     }
@@ -213,7 +217,7 @@ impl Run {
         } else if !sources(&state, BUCKET, restore.index).contains_key(BUCKET_RECORD) {
             return Ok(None);
         }
-        if let Some(derived) = restore.derived.take() {
+        if let Some(derived) = restore.derived.take().filter(|_| self.has_model(id)) {
             derived.check(&state, &self.cluster.checks.borrow().past(id).contents(BUCKET, restore.index))?;
         }
         let reply = handle.within(secs(2)).commit(restore_batch(&state, BUCKET, &KEYS, restore.index));
@@ -227,7 +231,7 @@ impl Run {
     ) -> Result<(), Found> {
         let Restore { place, index, .. } = *restore;
         self.tell(format_args!("shard {} is restored to {index}: {answer:?}", place.shard));
-        let Ok(restored) = answer else { return Ok(()) };
+        let Some(restored) = answer.ok().filter(|_| self.has_model(place.shard)) else { return Ok(()) };
         self.pasts.restored += 1;
         let [wanted, got] = [index, restored].map(|index| {
             let mut contents = self.cluster.checks.borrow().past(place.shard).contents(BUCKET, index);

@@ -152,6 +152,11 @@ impl Past {
         Ok(())
     }
 
+    /// Returns whether the model still follows the log.
+    pub fn goes_on(&self) -> bool {
+        !self.is_forked
+    }
+
     /// Returns the content of each key of a bucket after an entry, and that of its record.
     pub fn contents(&self, bucket: &str, index: LogIndex) -> BTreeMap<Arc<str>, Digest> {
         let lives = self.folders.get(bucket).into_iter().flat_map(|folder| folder.lives.values());
