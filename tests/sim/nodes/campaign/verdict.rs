@@ -163,6 +163,14 @@ fn long_a_durable_reader_goes_back_after_a_recovery_without_its_majority() {
     assert_eq!(play(1_221_075, Plan::drawn(1_221_075)).1, Ok(()));
 }
 
+/// A node whose groups had just opened again started an engine on an outdated cut, under a lease that had moved.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "long tier"]
+fn long_no_engine_starts_on_a_cut_that_the_next_writer_has_replaced() {
+    assert_eq!(play(810_181, Plan::drawn(810_181)).1, Ok(()));
+}
+
 /// The empty folders of the objects stayed on a node that had an engine, and gave the shard up.
 #[cfg(feature = "all-tests")]
 #[test]
