@@ -47,7 +47,8 @@ fn slow_each_version_is_listed_once_and_returns_with_its_time_or_as_a_copy() {
     store.told(2, &format!("trash restore lake/t/large lake/empty --to {}", out.display()));
     assert!(std::fs::read(out.join("shard-0000/lake/t/large")).ok().as_ref() == Some(&before["t/large"].0));
     assert_eq!(store.told(2, "trash restore lake")["restored"], 2);
-    assert_eq!(store.told(3, "trash restore lake")["present"], 2);
+    // A key counts as present only once its file has landed on the node that restores.
+    store.fleet.wait("both keys are present", |_| store.told(3, "trash restore lake")["present"] == 2);
     assert_eq!(modified(), put_at);
     let small = listed.iter().find(|file| file["path"] == "lake/small").expect("it is listed");
     let restore = format!("trash restore --segment {}", small["segment"].as_str().expect("an id"));
