@@ -1,7 +1,7 @@
 //! Questions about buckets to this node's manifests and to its trash. All calls block.
 
 use super::engine::Engine;
-use super::past::{OldestRecords, PAGE_BYTES, kept_pasts, pair_of, text_bytes};
+use super::past::{OldestRecords, PAGE_BYTES, kept_pasts, text_bytes};
 use super::shard::Shard;
 use crate::base::buckets::{
     BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL, QUOTA_LABEL, RULES_LABEL,
@@ -11,7 +11,7 @@ use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::node::state::request::ask_core;
 use crate::shard;
 use crate::shard::types::buckets::{
-    BucketNote, BucketRoom, BucketVersion, LiveBucket, NotePage, ShardBuckets, TrashedBucket,
+    BucketNote, BucketRoom, BucketVersion, LiveBucket, NotePage, ShardBuckets, TrashedBucket, version_id,
 };
 use crate::shard::types::error::LocateError;
 use crate::shard::types::reply::NoAnswer;
@@ -173,7 +173,7 @@ fn live_buckets(shard: &shard::Shard, records: &OldestRecords, trashed: Vec<Stri
 fn bucket_note(note: &TrashNote, state: TrashState) -> BucketNote {
     let version = BucketVersion {
         path: note.path.to_string(),
-        id: pair_of(note.version.id),
+        id: version_id(note.version.id),
         root: note.version.root.to_string(),
         bytes: note.bytes,
         labels: note.labels_and_put().0.to_vec(),

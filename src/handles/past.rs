@@ -12,7 +12,7 @@ use crate::base::ids::{LogIndex, Nanos, SegmentId, ShardId};
 use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::shard;
 use crate::shard::types::buckets::{
-    BucketVersion, Horizon, KeptPage, KeptPast, KeptVersion, LivePage, VersionId,
+    BucketVersion, Horizon, KeptPage, KeptPast, KeptVersion, LivePage, VersionId, segment_id, version_id,
 };
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::error::LocateError;
@@ -48,7 +48,7 @@ pub(crate) fn kept_versions(
 pub(crate) fn absent_versions(shard: &Shard, mut ids: Vec<VersionId>) -> Result<Vec<VersionId>, LocateError> {
     block_on(look(shard, move |shard| {
         let state = shard.replica.manifest();
-        ids.retain(|id| state.entry(&id_of(*id)).is_some_and(|entry| !shard.health.is_here(entry)));
+        ids.retain(|id| state.entry(&segment_id(*id)).is_some_and(|entry| !shard.health.is_here(entry)));
         ids
     }))
 }
@@ -105,7 +105,7 @@ pub fn kept_page(state: &State, bucket: &str, prefix: &str, after: VersionId) ->
     let mut page = KeptPage { versions: Vec::new(), next: None, horizon: horizon_of(state, bucket)? };
     let mut bytes = 0;
     // A path has five digits for the ordinal.
-    let after = id_of((after.0, after.1.min(99_999)));
+    let after = segment_id((after.0, after.1.min(99_999)));
     for (looks, entry) in (1..).zip(state.kept(bucket, Some(after))) {
         let is_wanted = |key: &str| key.starts_with(&keys) || key.starts_with(BUCKET_RECORDS);
         if let Some(kept) = entry.kept().filter(|kept| is_wanted(&kept.key)) {
@@ -114,13 +114,13 @@ pub fn kept_page(state: &State, bucket: &str, prefix: &str, after: VersionId) ->
             page.versions.push(KeptVersion {
                 version,
                 key: kept.key.to_string(),
-                born: pair_of(kept.born),
+                born: version_id(kept.born),
                 born_at: kept.born_at.0,
                 removed_at: entry.dated_at.0,
             });
         }
         if looks == LOOKS_MAX || bytes >= PAGE_BYTES || page.versions.len() == PAGE_ENTRIES_MAX {
-            page.next = Some(pair_of(entry.id));
+            page.next = Some(version_id(entry.id));
             break;
         }
     }
@@ -163,10 +163,6 @@ pub(super) fn kept_pasts(
     pasts
 }
 
-pub(super) fn pair_of(id: SegmentId) -> VersionId {
-    (id.index.0, id.ordinal)
-}
-
 pub(super) fn text_bytes(version: &BucketVersion) -> usize {
     version.path.len() + version.labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
 }
@@ -194,13 +190,9 @@ fn horizon_of(state: &State, bucket: &str) -> Option<Horizon> {
 fn version_of(entry: &Entry) -> BucketVersion {
     BucketVersion {
         path: entry.path().as_str().to_owned(),
-        id: pair_of(entry.id),
+        id: version_id(entry.id),
         root: entry.root.to_string(),
         bytes: entry.bytes,
         labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     }
-}
-
-fn id_of(id: VersionId) -> SegmentId {
-    SegmentId { index: LogIndex(id.0), ordinal: id.1 }
 }

@@ -107,6 +107,16 @@ impl Room {
         }
     }
 
+    /// Returns the smaller bytes and the fewer inodes of two amounts.
+    pub(crate) fn least(self, other: Self) -> Self {
+        self.less(self.less(other))
+    }
+
+    /// Returns the larger bytes and the more inodes of two amounts.
+    pub(crate) fn most(self, other: Self) -> Self {
+        self.plus(other.less(self))
+    }
+
     fn part(self, divisor: u64) -> Self {
         Self { bytes: self.bytes / divisor, inodes: self.inodes / divisor }
     }

@@ -15,11 +15,11 @@ use super::messages::{FedPiece, Phase, Stop, WantedPiece};
 use super::sources::Sources;
 use crate::base::ids::{NodeId, ShardId};
 use crate::flows::restore::migrate::Place;
-use crate::flows::restore::{Incoming, Payload, segment_id};
+use crate::flows::restore::{Incoming, Payload};
 use crate::flows::undelete::TrashSource;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
-use crate::shard::types::buckets::BucketVersion;
+use crate::shard::types::buckets::{BucketVersion, segment_id};
 use crate::uring::block_on;
 
 /// Time for which a content may be on its way to a trash. A reader keeps it from there, and so does a newer version

@@ -47,5 +47,4 @@ pub use send::Transfer;
 #[cfg(feature = "backup")]
 pub(crate) use send::transfer_len;
 #[cfg(feature = "server")]
-pub(crate) use writer::segment_id;
 pub(crate) use writer::{FirstPut, Outcome, Step, Writer};

@@ -125,7 +125,8 @@ pub(super) fn holds(room: [u64; 2], need: [u64; 2]) -> bool {
 }
 
 pub(super) fn size(amount: [u64; 2]) -> String {
-    format!("{} in {} files", HumanBytes(amount[0]), amount[1])
+    let [bytes, files] = amount;
+    format!("{} in {files} file{}", HumanBytes(bytes), if files == 1 { "" } else { "s" })
 }
 
 fn count(amount: &mut [u64; 2], bytes: u64) {

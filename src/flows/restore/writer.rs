@@ -5,12 +5,12 @@ use std::mem::take;
 
 use super::buckets::make_way;
 use super::content::{MEMORY_BYTES_MAX, Payload};
-use crate::base::ids::{LogIndex, SegmentId, UnixNanos};
+use crate::base::ids::{SegmentId, UnixNanos};
 use crate::base::limits::INLINE_FILE_BYTES_MAX;
 use crate::handles::repeat::repeat;
 use crate::handles::shard::Shard;
 use crate::shard::types::batch::Batch;
-use crate::shard::types::buckets::BucketVersion;
+use crate::shard::types::buckets::{BucketVersion, segment_id};
 use crate::shard::types::change::{ChangeError, NewSegment};
 use crate::shard::types::condition::Condition;
 
@@ -253,10 +253,6 @@ impl BatchSize {
 /// Returns whether a client could tell no difference but the time between a content with its labels and a version.
 pub(super) fn is_same(root: &str, labels: &[(String, String)], version: &BucketVersion) -> bool {
     root == version.root && labels == version.labels
-}
-
-pub(crate) fn segment_id(id: (u64, u32)) -> SegmentId {
-    SegmentId { index: LogIndex(id.0), ordinal: id.1 }
 }
 
 /// Returns the most bytes that a change takes in its entry.

@@ -36,7 +36,8 @@ pub(super) fn page(
     Ok(TrashListing { unasked, ..merge(shard, &pages) })
 }
 
-/// Drops the notes of files that are listed as kept versions too. A node that gives its shard up notes every key.
+/// Drops the notes of files that are listed as kept versions too. A node that gave its shard up below level 20 has
+/// noted every key.
 pub(super) fn drop_doubles(files: &mut Vec<TrashedFile>) {
     let kept = files.iter().filter(|file| file.kept_as.is_some() && !file.pending);
     let kept = BTreeSet::from_iter(kept.filter_map(TrashedFile::version));

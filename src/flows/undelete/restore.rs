@@ -21,7 +21,7 @@ use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::node::root::layout::beside;
-use crate::shard::types::buckets::BucketVersion;
+use crate::shard::types::buckets::{BucketVersion, version_id};
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
@@ -341,7 +341,7 @@ fn step_of(file: &TrashedFile, put_at: u64, replaces: Option<SegmentId>) -> Step
     let step = Step::put_again(version.clone(), FirstPut { at: UnixNanos(put_at), tier }, replaces);
     let kept = file.kept_as.as_deref().and_then(SegmentId::parse).zip(bucket_of(&file.path));
     let Some((id, bucket)) = kept else { return step };
-    let source = BucketVersion { path: kept_path(bucket, id), id: (id.index.0, id.ordinal), ..version };
+    let source = BucketVersion { path: kept_path(bucket, id), id: version_id(id), ..version };
     Step { wanted: Some(source), is_copy: true, ..step }
 }
 

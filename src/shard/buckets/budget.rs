@@ -61,7 +61,7 @@ impl Disk<'_> {
     fn floor(&self, space: Space) -> Room {
         let reserve = space.reserve();
         let reserves = Room { bytes: RESERVES_FREE * reserve.bytes, inodes: 2 * reserve.inodes };
-        most(space.share(self.rules.free_percent), reserves).plus(self.wanted)
+        space.share(self.rules.free_percent).most(reserves).plus(self.wanted)
     }
 
     /// Returns whether the disk lacks free room, even after the forgotten versions have gone.
@@ -88,7 +88,7 @@ impl Disk<'_> {
             let by_size = space.total.saturating_sub(self.floor(space).bytes).saturating_sub(firm_bytes);
             let mut by_share = space.share(rules.max_percent);
             by_share.inodes = if space.inodes == 0 { u64::MAX } else { by_share.inodes };
-            limit = least(limit, least(by_free, by_share));
+            limit = limit.least(by_free).least(by_share);
             // Copies count in `firm_bytes`, and take no room.
             budget.fits = share(by_size.max(by_free.bytes), |one| one.yielding.bytes);
             budget.capacity = space.room(Reach::ToReserve).plus(yielding).plus(self.stored);
@@ -162,7 +162,7 @@ impl Budget {
                 bytes: by_majority(|one| one.capacity.bytes),
                 inodes: by_majority(|one| one.capacity.inodes),
             },
-            margin: all().map(|one| one.margin).fold(UNLIMITED, least),
+            margin: all().map(|one| one.margin).fold(UNLIMITED, Room::least),
         })
     }
 
@@ -198,13 +198,4 @@ impl Budget {
             margin: Room { bytes: told.margin_bytes, inodes: told.margin_inodes },
         }
     }
-}
-
-/// Returns the smaller bytes and the fewer inodes of two amounts.
-pub(super) fn least(one: Room, other: Room) -> Room {
-    one.less(one.less(other))
-}
-
-fn most(one: Room, other: Room) -> Room {
-    one.plus(other.less(one))
 }

@@ -1,6 +1,6 @@
 //! Room of a past that may not give way. Its own bucket is refused while the others still have room. Pure.
 
-use super::budget::{Budget, least};
+use super::budget::Budget;
 use crate::base::limits::ENTRIES_MAX;
 use crate::base::problems::{Action, Advice, Problem, ProblemKind, Severity, advice};
 use crate::uring::Room;
@@ -96,7 +96,7 @@ impl FirmPast {
     fn limits(&self) -> impl Iterator<Item = (PastLimit, u64, u64)> {
         let Room { bytes, inodes: versions } = self.charge;
         let on_disks = self.budget.into_iter().flat_map(move |budget| {
-            let left = budget.capacity.less(self.stored).less(least(self.charge, budget.margin));
+            let left = budget.capacity.less(self.stored).less(self.charge.least(budget.margin));
             [(PastLimit::Disks, bytes, left.bytes), (PastLimit::Disks, versions, left.inodes)]
         });
         let entries = (ENTRIES_MAX as u64).saturating_sub(self.firm_entries + versions.min(ENTRIES_MARGIN));

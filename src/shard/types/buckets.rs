@@ -1,9 +1,18 @@
 //! Plain values about the buckets of one node, and their past. The program joins those of all members.
 
 use crate::base::buckets::{Life, LogClock, NotedRange, Stamp};
+use crate::base::ids::{LogIndex, SegmentId};
 
 /// Log index and ordinal of a segment.
 pub type VersionId = (u64, u32);
+
+pub(crate) fn segment_id(id: VersionId) -> SegmentId {
+    SegmentId { index: LogIndex(id.0), ordinal: id.1 }
+}
+
+pub(crate) fn version_id(id: SegmentId) -> VersionId {
+    (id.index.0, id.ordinal)
+}
 
 /// Version of a key, or of a bucket's record.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -2,12 +2,13 @@
 
 use crate::base::ids::{Nanos, UnixNanos};
 use crate::daemon::buckets::members::{self, Question, ask_each};
+use crate::flows::migrate::check_new_formats;
 use crate::handles::engine::Engine;
-use crate::state::cluster::Level;
+use crate::shard::types::change::ChangeError;
 
 /// Returns the latest time that the clocks of a majority have reached, if the cluster is below level 20.
 pub(in crate::daemon::buckets) fn majority_time(engine: &Engine) -> Option<UnixNanos> {
-    engine.admin().level().wait().ok().filter(|cluster| cluster.level < Level::BUILD.0)?;
+    check_new_formats(engine).err().filter(|error| matches!(error, ChangeError::NeedsLevel { .. }))?;
     let told = ask_each::<u64>(engine, &members::all(engine).ok()?, &Question::Clock);
     let seconds = reached_by_majority(told.into_iter().map(|(_, time)| time.ok()).collect())?;
     Some(UnixNanos(seconds.saturating_mul(Nanos::SECOND.0)))

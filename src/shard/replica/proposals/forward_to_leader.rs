@@ -46,10 +46,7 @@ impl Proposals {
         let Encoded { bytes, format } = command;
         let replica = &self.replica;
         // A follower may learn of the level before its leader does.
-        if replica.has_new_formats()
-            || format == CommandFormat::V20
-            || replica.manifest().switched().is_some()
-        {
+        if replica.has_new_formats() || format == CommandFormat::V20 {
             replica.dates.await_readings().await;
             let date = replica.dates.next(&replica.manifest());
             match date.jumped_from {

@@ -84,7 +84,7 @@ impl PastSeat {
         let now = Core::current().now();
         if let Some(row) = self.board.0.lock().get_mut(&self.shard) {
             let others = if now < row.wanted.1 { row.wanted.0 } else { Room::default() };
-            row.wanted = (room.plus(others.less(room)), now.plus(WANTED_FOR));
+            row.wanted = (room.most(others), now.plus(WANTED_FOR));
         }
     }
 
