@@ -44,6 +44,8 @@ pub enum Broken {
     SmallestDiskIgnored,
     /// A budget counts no room for forgotten versions until their files are gone.
     LeavingUncounted,
+    /// A full node looks at its disk ten times a second, although the other voters keep the past.
+    OutvotedNodeHurries,
     /// A voter that is silent affords any past.
     SilentVoterAffords,
     /// A voter that has had no time to announce its budget affords nothing.
@@ -76,6 +78,8 @@ pub enum Broken {
     ReadingsNotAwaited,
     /// The time of a log follows a fall at once.
     FallFollowed,
+    /// After a fall of the clocks, a restore takes a time as the log has dated it.
+    FallenClocksIgnored,
     /// A jump of a sole voter's clock counts for the age of keys.
     JumpsAge,
     /// A registrar does not ask for the outcome of proposals that an earlier process sent, and treats them as never

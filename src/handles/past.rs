@@ -30,7 +30,10 @@ pub(super) struct OldestRecords(Mutex<BTreeMap<ShardId, BTreeMap<String, Segment
 
 /// Returns the page of [`live_page`]. It is as current as a `get`, and has its errors.
 pub(crate) fn live_versions(shard: &Shard, prefix: String, from: String) -> Result<LivePage, LocateError> {
-    block_on(look(shard, move |shard| live_page(&shard.replica.manifest(), &prefix, &from)))
+    block_on(look(shard, move |shard| {
+        let state = shard.replica.manifest();
+        LivePage { clock: shard.replica.clock_for_readers(&state), ..live_page(&state, &prefix, &from) }
+    }))
 }
 
 /// Returns the page of [`kept_page`]. It is as current as a `get`, and has its errors.
@@ -134,6 +137,7 @@ pub(super) fn kept_pasts(
     trashed: Vec<String>,
 ) -> Vec<KeptPast> {
     let state = shard.replica.manifest();
+    let clock = shard.replica.clock_for_readers(&state);
     let known = records.0.lock().remove(&shard.id()).unwrap_or_default();
     let mut found = BTreeMap::new();
     let sizes = BTreeMap::from_iter(shard.buckets.pasts());
@@ -154,7 +158,7 @@ pub(super) fn kept_pasts(
             bytes: size.bytes,
             keep_seconds: state.keep_of(&name).map(|keep| keep.0 / Nanos::SECOND.0),
             horizon,
-            since: state.clock().map_or(first.time, |clock| clock.earliest_from(first)),
+            since: clock.as_ref().map_or(first.time, |clock| clock.earliest_from(first)),
             created: created.time,
             name,
         })

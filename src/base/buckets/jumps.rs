@@ -2,6 +2,9 @@
 //!
 //! The jumps divide the log into *stretches*, in each of which the time runs evenly. A jump that undoes the one before
 //! shows that the stretch between them was misdated, and by how much. That stretch then counts at its true time.
+//!
+//! After a fall that lasts, nothing tells whether the clocks were wrong before it or are wrong since. So each earlier
+//! entry has two times: its date, and the time that the fallen clocks would have shown.
 
 use super::clock::{LogClock, Moment, Stamp};
 use crate::base::broken::{self, Broken};
@@ -87,25 +90,19 @@ impl LogClock {
     }
 
     /// Returns the places of the log at a time, in the order of the log. There is one, unless the time has fallen for
-    /// good and has passed this time again.
+    /// good. The clocks before and after each such fall may then give one each.
     #[must_use]
     pub fn moments(&self, time: u64) -> Vec<Moment> {
-        let mut found = Vec::<(Moment, i128)>::new();
-        // No stretch has a time at which all nodes paused.
-        let mut before = None;
-        for Stretch { first, last, correction } in self.stretches() {
-            let date = shifted(time, -correction);
-            let moment = Moment { time: date, floor: first.index, ceiling: last.index };
-            if (first.time..=last.time).contains(&date) {
-                // The ends of a corrected stretch may overlap its neighbours a little.
-                found.pop_if(|(other, by)| other.ceiling + 1 == first.index && *by != correction);
-                found.push((moment, correction));
-            } else if date > last.time || before.is_none() {
-                before = Some(moment);
-            }
+        let (mut found, stretches) = self.by_earlier_clocks(time);
+        if time <= self.now.saturating_add(CLOCK_TOLERANCE.0) || found.is_empty() {
+            found.extend(places(&stretches, time));
         }
-        let pause = before.filter(|_| found.is_empty());
-        found.into_iter().map(|(moment, _)| moment).chain(pause).collect()
+        found
+    }
+
+    /// Returns whether the log has reached a time, by its present clocks or by those before a fall.
+    pub(crate) fn has_reached(&self, time: u64) -> bool {
+        time <= self.now || !self.by_earlier_clocks(time).0.is_empty()
     }
 
     /// Returns the time of an entry. It differs from the date if the clock was wrong then, and has come back since.
@@ -117,17 +114,14 @@ impl LogClock {
     /// Returns `true_time` as a function for many entries.
     pub(crate) fn true_times(&self) -> impl Fn(Stamp) -> u64 + use<> {
         let stretches = self.stretches();
-        move |entry| {
-            let at = stretches.partition_point(|stretch| stretch.last.index < entry.index);
-            shifted(entry.time, stretches[at].correction)
-        }
+        move |entry| time_in(&stretches, entry)
     }
 
-    /// Returns the earliest time that names a place from an entry on. A later fall leads to times before its own.
+    /// Returns the earliest time that names a place from an entry on. It is that of the entry by the present clocks.
     #[must_use]
     pub fn earliest_from(&self, entry: Stamp) -> u64 {
-        let later = self.jumps.iter().map(|jump| jump.to).filter(|to| to.index > entry.index);
-        later.map(|to| self.true_time(to)).fold(self.true_time(entry), u64::min)
+        let (_, stretches) = self.by_earlier_clocks(entry.time);
+        time_in(&stretches, entry)
     }
 
     /// Returns the date of an entry, moved by each later jump. The log has run for the time from there to its present.
@@ -141,6 +135,26 @@ impl LogClock {
         let open =
             self.stretches().iter().rposition(|stretch| stretch.correction != 0).map_or(0, |at| at + 1);
         Jump { from, to: Stamp { index: u64::MAX, time: to } }.undoes(&self.jumps[open..]).is_some()
+    }
+
+    /// Returns the places of a time by the clocks before each lasting fall, and the stretches by the present clocks.
+    fn by_earlier_clocks(&self, time: u64) -> (Vec<Moment>, Vec<Stretch>) {
+        let mut stretches = self.stretches();
+        let mut found = Vec::new();
+        for (at, jump) in self.jumps.iter().enumerate() {
+            let has_lasted = stretches[at].correction == 0 && stretches[at + 1].correction == 0;
+            if jump.length() > 0 || !has_lasted {
+                continue;
+            }
+            let earlier = &mut stretches[..=at];
+            if (time_in(earlier, earlier[0].first)..=jump.from).contains(&time) {
+                found.extend(places(earlier, time));
+            }
+            if !broken::is(Broken::FallenClocksIgnored) {
+                earlier.iter_mut().for_each(|stretch| stretch.correction += jump.length());
+            }
+        }
+        (found, stretches)
     }
 
     /// Returns the stretch before each jump, and the present one.
@@ -162,6 +176,31 @@ impl LogClock {
         stretches.push(Stretch { first, last: Stamp { index: u64::MAX, time: u64::MAX }, correction: 0 });
         stretches
     }
+}
+
+/// Returns the places of a time among stretches that one clock has timed.
+fn places(stretches: &[Stretch], time: u64) -> Vec<Moment> {
+    let mut found = Vec::<(Moment, i128)>::new();
+    // No stretch has a time at which all nodes paused.
+    let mut before = None;
+    for &Stretch { first, last, correction } in stretches {
+        let date = shifted(time, -correction);
+        let moment = Moment { time: date, floor: first.index, ceiling: last.index };
+        if (first.time..=last.time).contains(&date) {
+            // The ends of a corrected stretch may overlap its neighbours a little.
+            found.pop_if(|(other, by)| other.ceiling + 1 == first.index && *by != correction);
+            found.push((moment, correction));
+        } else if date > last.time || before.is_none() {
+            before = Some(moment);
+        }
+    }
+    let pause = before.filter(|_| found.is_empty());
+    found.into_iter().map(|(moment, _)| moment).chain(pause).collect()
+}
+
+fn time_in(stretches: &[Stretch], entry: Stamp) -> u64 {
+    let at = stretches.partition_point(|stretch| stretch.last.index < entry.index);
+    shifted(entry.time, stretches[at].correction)
 }
 
 fn shifted(time: u64, by: i128) -> u64 {

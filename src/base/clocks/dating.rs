@@ -4,12 +4,14 @@
 //! a fall only after an hour, or if the fall undoes such a jump. Meanwhile it runs on by the steady clock.
 
 use crate::base::broken::{self, Broken};
-use crate::base::buckets::LogClock;
-use crate::base::ids::{Nanos, UnixNanos};
+use crate::base::buckets::{Jump, LogClock, Stamp};
+use crate::base::ids::{LogIndex, Nanos, UnixNanos};
 use crate::base::limits::CLOCK_TOLERANCE;
 
 /// Time for which a fall has to last.
 const FALL_LASTS: Nanos = Nanos::from_secs(3600);
+/// Difference up to which two measures of a fall count as one. Each lacks the time in which the last entry has arrived.
+const MEASURES_DIFFER: Nanos = Nanos::SECOND;
 
 /// Date of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,6 +29,8 @@ pub(crate) struct Dating {
     /// Steady time at which the log got that time, or at which the replica was opened.
     noted_at: Nanos,
     fall: Option<Fall>,
+    /// Length of the fall for readers. The same time has to give them the same entry again.
+    told: Option<u64>,
 }
 
 /// Fall that the log's time does not follow yet.
@@ -41,7 +45,7 @@ struct Fall {
 
 impl Dating {
     pub(crate) fn new(steady: Nanos) -> Self {
-        Self { noted: None, noted_at: steady, fall: None }
+        Self { noted: None, noted_at: steady, fall: None, told: None }
     }
 
     /// Notes the time of the log after an entry or a snapshot.
@@ -65,12 +69,37 @@ impl Dating {
         let length = carried.0 - present.0;
         let same = earlier.filter(|fall| fall.length.abs_diff(length) <= CLOCK_TOLERANCE.0);
         let fall = *self.fall.insert(same.unwrap_or(Fall { length, from: carried.0, since: steady }));
+        self.told = Some(fall.length);
         let lasted = steady.since(fall.since);
         if lasted >= FALL_LASTS {
             return jump;
         }
         // The carried time alone would lose the duration of each commit.
         Date { time: UnixNanos(fall.from.saturating_add(lasted.0)).max(carried), jumped_from: None }
+    }
+
+    /// Returns the time of the log for readers. A fall to `present` counts at once, after the last applied entry.
+    pub(crate) fn for_readers(
+        &mut self,
+        clock: &LogClock,
+        applied: LogIndex,
+        present: UnixNanos,
+        steady: Nanos,
+    ) -> LogClock {
+        let measured = self.carried(clock, steady).0.saturating_sub(present.0);
+        let told = self.told.filter(|told| told.abs_diff(measured) <= MEASURES_DIFFER.0);
+        let length = *self.told.insert(told.unwrap_or(measured));
+        let mut clock = clock.clone();
+        if length > CLOCK_TOLERANCE.0 {
+            let from = present.0.saturating_add(length).max(clock.now);
+            clock.jump(Jump { from, to: Stamp { index: applied.0 + 1, time: from - length } });
+        }
+        clock
+    }
+
+    /// Returns the length of a fall that the dates do not follow yet.
+    pub(crate) fn fall(&self) -> Option<Nanos> {
+        self.fall.map(|fall| Nanos(fall.length))
     }
 
     /// Returns the time that the log has now, unless it jumps.

@@ -4,7 +4,7 @@ use support::chance::Chance;
 
 use super::{Clocks, Dating, Now};
 use crate::base::buckets::{Jump, LogClock, Moment, Stamp};
-use crate::base::ids::{Nanos, NodeId, UnixNanos};
+use crate::base::ids::{LogIndex, Nanos, NodeId, UnixNanos};
 
 const SECOND: u64 = Nanos::SECOND.0;
 const START: u64 = 1_800_000_000 * SECOND;
@@ -154,11 +154,22 @@ impl Log {
 
     /// Returns the number of entries before each place of a time.
     fn places(&self, time: u64) -> Vec<usize> {
+        self.places_by(&self.clock, time)
+    }
+
+    fn places_by(&self, clock: &LogClock, time: u64) -> Vec<usize> {
         let count = |moment: Moment| {
             assert!(self.entries.is_sorted_by_key(|(stamp, _)| !moment.follows(*stamp)), "{moment:?}");
             self.entries.iter().filter(|(stamp, _)| moment.follows(*stamp)).count()
         };
-        self.clock.moments(time).into_iter().map(count).collect()
+        clock.moments(time).into_iter().map(count).collect()
+    }
+
+    /// Returns the time of the log for a reader whose clock has an error.
+    fn for_readers(&mut self, error: i64) -> LogClock {
+        let present = UnixNanos((START + self.steady).saturating_add_signed(error));
+        let applied = LogIndex(self.entries.len() as u64 + 1);
+        self.dating.for_readers(&self.clock, applied, present, Nanos(self.steady))
     }
 }
 
@@ -209,6 +220,46 @@ fn whatever_a_clock_does_an_entry_is_as_old_as_the_log_has_run_and_its_date_name
         }
     }
     assert!(twice > 100, "{twice}");
+}
+
+/// Regression test: the changes of the hour after a fall, and all earlier ones, had only the time of the former clocks.
+#[test]
+fn during_and_after_the_hour_of_a_fall_the_former_and_the_present_clocks_both_name_each_entry() {
+    for seed in 0..300 {
+        let mut chance = Chance(seed);
+        let mut log = Log::new();
+        let fall = chance.one_of(&[90 * SECOND.cast_signed(), DAY / 50, DAY, 400 * DAY]);
+        let mut former = 0;
+        for round in 0..10 {
+            let error = if round < 3 { 0 } else { -fall };
+            log.steady += chance.one_of(&[0, 600, 2000]) * SECOND;
+            log.append(error, 1 + chance.below(3));
+            former = if error == 0 { log.entries.len() } else { former };
+            let clock = log.for_readers(error);
+            for (before, (stamp, true_time)) in log.entries.iter().enumerate() {
+                let shown = true_time.saturating_add_signed(error);
+                assert_eq!(clock.earliest_from(*stamp), shown, "seed {seed}");
+                assert_eq!(log.places_by(&clock, shown - 1).last(), Some(&before), "seed {seed}");
+                assert_eq!(log.places_by(&clock, shown).last(), Some(&(before + 1)), "seed {seed}");
+                if before < former {
+                    assert!(clock.has_reached(*true_time), "seed {seed}");
+                    assert_eq!(log.places_by(&clock, *true_time)[0], before + 1, "seed {seed}");
+                }
+            }
+            assert!(!clock.has_reached(START + log.steady + 1), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_reader_gets_the_same_fall_again_although_entries_arrive_with_other_delays() {
+    let mut log = Log::new();
+    log.append(0, 1);
+    log.append(-DAY, 1);
+    let first = log.entries[0].0;
+    let told = log.for_readers(-DAY).earliest_from(first);
+    assert_eq!(log.for_readers(-DAY + 20_000_000).earliest_from(first), told);
+    assert_eq!(log.for_readers(0), log.clock);
 }
 
 #[test]

@@ -21,7 +21,6 @@ use super::sources::Sources;
 use super::wanted::{Wanted, When};
 use crate::base::buckets::{BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL};
 use crate::base::ids::Nanos;
-use crate::base::limits::CLOCK_TOLERANCE;
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, unavailable};
 use crate::flows::restore::Writer;
@@ -218,20 +217,9 @@ impl Restore<'_> {
         let present = agreed.map_or_else(|| Nanos::from(since_epoch()).0, |agreed| agreed.0);
         let time = Nanos::from(begun.time()).0;
         let head = self.hold.take()?;
-        // The time of the log does not follow a fall of the clocks at once.
-        let logged = head.clock.as_ref().filter(|_| head.horizon.is_some()).map_or(0, |clock| clock.now);
-        if time > present.max(logged) {
+        let clock = head.clock.as_ref().filter(|_| head.horizon.is_some());
+        if time > present && !clock.is_some_and(|clock| clock.has_reached(time)) {
             return Err(Stop(Phase::Failed, "that time has not come yet in the cluster".to_owned()));
-        }
-        let fall = Nanos(logged.saturating_sub(present));
-        let is_in_doubt = agreed.is_some() && fall > CLOCK_TOLERANCE && time <= present;
-        if is_in_doubt && !self.order.partial && begun.chosen.is_none() {
-            let why = format!(
-                "the clocks have fallen, and the shard still dates its changes {} s ahead of them, so that time \
-                 would give an earlier state; `--partial` takes it as the shard has dated it",
-                Duration::from(fall).as_secs()
-            );
-            return Err(Stop(Phase::Failed, why));
         }
         let era = head.clock.as_ref().map(|clock| clock.era.time);
         let when = When {

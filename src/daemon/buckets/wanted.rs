@@ -108,7 +108,12 @@ impl Wanted {
             later.add(&kept.key, kept.born_at);
             derivations.iter_mut().for_each(|one| one.add_kept(&kept));
         })?;
-        let states = derivations.into_iter().map(|one| one.finish(horizon)).collect();
+        let mut states = Vec::from_iter(derivations.into_iter().map(|one| one.finish(horizon)));
+        // Of a time that occurs twice, a place before the bucket's creation is no choice.
+        let record = record_of(source.bucket);
+        let first =
+            states.iter().position(|state| state.gap.is_some() || state.versions.contains_key(&record));
+        states.drain(..first.unwrap_or(0));
         let state = choose(states, when.chosen).map_err(|why| Stop(Phase::Failed, why))?;
         Ok(Self { state, ceiling: when.ceiling, later, live: Some(live), ..Self::default() })
     }

@@ -157,11 +157,12 @@ pub(crate) fn choose(mut states: Vec<PastState>, chosen: Option<u64>) -> Result<
         (None, Some(index)) => {
             Err(format!("the state at that time does not end with entry {index}; give {choices}"))
         }
-        (None, None) => {
-            let forgotten =
-                if known().count() < states.len() { ", and the first state is forgotten" } else { "" };
-            Err(format!("the clocks have fallen, so that time occurs twice{forgotten}; give {choices}"))
-        }
+        (None, None) if known().count() < states.len() => Err(format!(
+            "the clocks have fallen, so that time occurs twice, and the first state is forgotten; give {choices}"
+        )),
+        (None, None) => Err(format!(
+            "the clocks have fallen, so that time occurs twice; give {choices}, by the clocks before and after the fall"
+        )),
     }
 }
 

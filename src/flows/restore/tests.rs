@@ -146,13 +146,13 @@ fn a_time_that_occurs_twice_needs_the_index_of_one_of_its_states() {
         assert_eq!(roots(&state.versions), roots(&log.states[entry]));
     }
     assert!(chosen(20, 0, Some(LAST)).is_err());
-    assert_eq!(roots(&chosen(5, 0, None).expect("it occurs once").versions), roots(&log.states[5]));
+    assert_eq!(roots(&chosen(55, 0, None).expect("it occurs once").versions), roots(&log.states[55]));
 
     // The later state does not take the place of a forgotten one unasked.
     assert!(chosen(20, 25, None).is_err_and(|why| why.contains("forgotten")));
     assert!(chosen(20, 25, Some(later)).is_ok_and(|state| state.gap.is_none()));
-    assert_eq!(clock.earliest_from(log.horizon(25).earliest), date(31));
-    assert!(chosen(10, 25, None).is_ok_and(|state| state.gap.is_some()));
+    assert_eq!(clock.earliest_from(log.horizon(25).earliest), date(6));
+    assert!(chosen(1, 25, None).is_ok_and(|state| state.gap.is_some()));
 }
 
 #[test]

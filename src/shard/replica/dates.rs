@@ -64,9 +64,14 @@ impl Dates {
             let floor = carried.map(|time| UnixNanos(time.0.saturating_sub(CLOCK_TOLERANCE.0)));
             self.clocks.lowest_from(floor, now).or(carried).unwrap_or(now.wall)
         });
-        clock.map_or(Date { time: present, jumped_from: None }, |clock| {
-            dating.date(clock, present, now.steady)
-        })
+        let Some(clock) = clock else { return Date { time: present, jumped_from: None } };
+        let earlier = dating.fall();
+        let date = dating.date(clock, present, now.steady);
+        if let Some(fall) = dating.fall().filter(|_| earlier.is_none()) {
+            let seconds = fall.0 / Nanos::SECOND.0;
+            tracing::warn!(seconds, "the clocks have fallen; the dates of changes follow them in an hour");
+        }
+        date
     }
 }
 
@@ -74,6 +79,16 @@ impl Replica {
     /// Returns the time on which the voters of the cluster agree, if there is one.
     pub(crate) fn agreed_time(&self) -> Option<UnixNanos> {
         Some(self.dates.clocks.agreed(Core::current().clocks())?.time)
+    }
+
+    /// Returns the time of the log by which a restore finds a state. It has a fall that the log does not follow yet.
+    pub(crate) fn clock_for_readers(&self, state: &State) -> Option<LogClock> {
+        let clock = state.clock()?;
+        let now = Core::current().clocks();
+        let Some(agreed) = self.dates.clocks.agreed(now).filter(|_| state.switched().is_some()) else {
+            return Some(clock.clone());
+        };
+        Some(self.dates.dating.borrow_mut().for_readers(clock, state.applied(), agreed.time, now.steady))
     }
 
     /// Returns a function that gives the time from which an entry ages until `present`.

@@ -125,6 +125,18 @@ impl Scene {
         Ok(())
     }
 
+    /// Checks that of the places of a time, the last one is that at which a sole node's fallen clock has shown it.
+    fn check_restores_by_fallen_clock(&self, fall: Nanos) -> Result<(), Found> {
+        let clock = self.clock(FIRST);
+        for put in &self.puts {
+            let has_put = |time| clock.moments(time - fall.0).last().is_some_and(|at| at.follows(put.stamp));
+            if has_put(put.before) || !has_put(put.after + millis(50).0) {
+                return Err(found("restores", format!("{put:?} is misplaced by {clock:?}")));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the number of keys that have an age, as the expiry of a sole node finds them.
     fn old_keys(&mut self, age: Nanos) -> Result<usize, Found> {
         let present = self.cluster.sim.world().wall(FIRST);
@@ -277,6 +289,7 @@ fn the_log_follows_a_sole_clock_back_only_after_an_hour_and_then_names_both_plac
         scene.check_restores(FIRST)?;
         scene.skip(secs(10))?;
         scene.put(FIRST)?;
+        scene.check_restores_by_fallen_clock(secs(2 * 3600))?;
         scene.skip(secs(3500))?;
         let second = scene.put(FIRST)?;
         let moments = scene.clock(FIRST).moments(second.stamp.time);
@@ -290,4 +303,5 @@ fn the_log_follows_a_sole_clock_back_only_after_an_hour_and_then_names_both_plac
     };
     seeds::campaign(Seeds::one_of(1..=4), scene);
     found_by("dates", Broken::FallFollowed, 1, scene);
+    found_by("restores", Broken::FallenClocksIgnored, 1, scene);
 }

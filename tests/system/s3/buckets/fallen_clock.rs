@@ -5,7 +5,9 @@
 
 use std::fs;
 use std::process::Output;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde_json::Value;
 
 use super::calls::{moment, text_of};
 use crate::cluster::clock_jumps::with_clock;
@@ -54,6 +56,27 @@ fn run_with_clock(store: &Store, line: &str) -> Output {
     with_clock(command.arg(&fleet.secret), &fleet.root).output().expect("it runs")
 }
 
+/// Returns a time between the earlier changes and the later ones, by a clock that is so many minutes ahead.
+fn moment_ahead(minutes: u64) -> String {
+    text_of(humantime::parse_rfc3339(&moment()).expect("a time") + Duration::from_mins(minutes))
+}
+
+/// Restores both states of a time that occurs twice into new buckets. Returns the key of each.
+fn keys_at(store: &Store, minutes: u64, at: &str, name: &str) -> [String; 2] {
+    let refusal = run_with_clock(store, &format!("bucket restore data --yes --at {at}"));
+    refused(&refusal, 1, "that time occurs twice; give `--index ");
+    let said = errors(&refusal);
+    let indexes = Vec::from_iter(said.split('`').filter_map(|words| words.strip_prefix("--index ")));
+    <[&str; 2]>::try_from(indexes).expect("two indexes").map(|index| {
+        let target = format!("{name}-{index}");
+        succeeded(&run_with_clock(
+            store,
+            &format!("bucket restore data --at {at} --index {index} --as {target}"),
+        ));
+        send(store, minutes, &format!("GET /{target}/key"), b"").text()
+    })
+}
+
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
@@ -64,34 +87,55 @@ fn slow_a_time_that_occurs_twice_is_refused_and_each_of_its_indexes_gives_its_st
     let mut store = Store::found(1, "1");
     store.told(1, "bucket create data");
     store.told(1, "bucket set data --keep 7d");
+    store.done(1, "PUT /data/key", b"before the jump");
     restart(&mut store, AHEAD);
     send(&store, AHEAD, "PUT /data/key", b"first");
-    let at = text_of(humantime::parse_rfc3339(&moment()).expect("a time") + Duration::from_mins(AHEAD));
+    let at = moment_ahead(AHEAD);
     send(&store, AHEAD, "PUT /data/key", b"after the first");
 
     restart(&mut store, FALLEN);
     // The hour begins with the first entry after the fall.
     send(&store, FALLEN, "PUT /data/key", b"during the fall");
-    let shifted = run_with_clock(&store, "bucket restore data --yes --at 1s");
-    refused(&shifted, 1, "the clocks have fallen, and the shard still dates its changes");
+    let in_the_hour = moment_ahead(FALLEN);
+    send(&store, FALLEN, "PUT /data/key", b"later in the hour");
+    assert_eq!(keys_at(&store, FALLEN, &in_the_hour, "pending")[1], "during the fall");
     set_clock(&store, FOLLOWED);
     send(&store, FOLLOWED, "PUT /data/key", b"second");
+    assert_eq!(keys_at(&store, FOLLOWED, &in_the_hour, "followed")[1], "during the fall");
     set_clock(&store, AHEAD);
     send(&store, AHEAD, "PUT /data/key", b"after the second");
 
-    let refusal = run_with_clock(&store, &format!("bucket restore data --yes --at {at}"));
-    refused(&refusal, 1, "that time occurs twice; give `--index ");
+    assert_eq!(keys_at(&store, AHEAD, &at, "twice"), ["first", "second"]);
     assert_eq!(send(&store, AHEAD, "GET /data/key", b"").text(), "after the second");
-    let said = errors(&refusal);
-    let indexes = Vec::from_iter(said.split('`').filter_map(|words| words.strip_prefix("--index ")));
-    assert_eq!(indexes.len(), 2, "{said}");
-    for (index, content) in indexes.into_iter().zip(["first", "second"]) {
-        succeeded(&run_with_clock(
-            &store,
-            &format!("bucket restore data --at {at} --index {index} --as {content}"),
-        ));
-        assert_eq!(send(&store, AHEAD, &format!("GET /{content}/key"), b"").text(), content);
+}
+
+/// Regression test: for an hour, the list showed a time that had not come yet, and a restore refused all earlier ones.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_right_after_a_clock_is_set_back_a_restore_takes_the_time_of_the_list() {
+    if !has_program("faketime") {
+        return support::skip("faketime, for a clock that falls");
     }
+    let mut store = Store::found(1, "1");
+    restart(&mut store, FALLEN + 2 * AHEAD);
+    succeeded(&run_with_clock(&store, "bucket create data"));
+    send(&store, FALLEN + 2 * AHEAD, "PUT /data/key", b"first");
+    moment();
+    restart(&mut store, AHEAD);
+    send(&store, AHEAD, "PUT /data/key", b"second");
+    let at = moment_ahead(AHEAD);
+    send(&store, AHEAD, "PUT /data/key", b"third");
+
+    let list: Value =
+        serde_json::from_str(&printed(&run_with_clock(&store, "bucket list --json"))).expect("JSON");
+    let since = list["buckets"][0]["restorable_since"].as_u64().expect("a time");
+    let since = text_of(UNIX_EPOCH + Duration::from_secs(since));
+    assert!(since <= at, "{since} is after {at}");
+    // By the former clock, the bucket did not exist at these times.
+    succeeded(&run_with_clock(&store, &format!("bucket restore data --at {since} --as earliest")));
+    succeeded(&run_with_clock(&store, &format!("bucket restore data --at {at} --yes")));
+    assert_eq!(send(&store, AHEAD, "GET /data/key", b"").text(), "second");
 }
 
 #[cfg(feature = "all-tests")]
