@@ -5,6 +5,7 @@ use std::rc::Rc;
 use super::budget::{Budget, Disk};
 use super::state::{Buckets, Leaving};
 use super::surplus::yielding;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::state::manifest::State;
@@ -51,7 +52,9 @@ impl Buckets {
         let outvoted = self.replica.problems.reporter();
         loop {
             // Quick looks bring an outvoted node no room, and each costs a commit on btrfs.
-            let is_pressed = self.replica.has_new_formats() && self.review().await && !self.stays_outvoted();
+            let is_pressed = self.replica.has_new_formats()
+                && self.review().await
+                && (!self.stays_outvoted() || broken::is(Broken::OutvotedNodeHurries));
             outvoted.set(self.outvoted_problem());
             if self.replica.stops_within(if is_pressed { PRESSED_LOOK } else { LOOK }).await {
                 return;

@@ -122,7 +122,8 @@ impl Buckets {
             return;
         }
         let freed = stored.less(self.table.borrow().stored);
-        if freed != Room::default() {
+        // Before the switch, no review would end that count.
+        if freed != Room::default() && state.switched().is_some() {
             self.note_leaving(changes.went().map(|entry| entry.id), freed);
         }
         // The next put has to know of the room that would give way. Small versions can wait for the next review.

@@ -148,7 +148,6 @@ impl Erasure {
 fn has_erased_versions(state: &State) -> bool {
     state.buckets_with_past().any(|bucket| {
         let first = state.kept(bucket, None).next().map(|entry| entry.id.index);
-        let horizon = state.horizon(bucket).map(|horizon| LogIndex(horizon.index));
-        first.zip(horizon).is_some_and(|(first, horizon)| first <= horizon.min(state.erased_at()))
+        first.is_some_and(|first| first <= state.given_up_to(bucket).min(state.erased_at()))
     })
 }

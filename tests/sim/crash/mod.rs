@@ -21,6 +21,7 @@ mod queue;
 mod race;
 mod recovery;
 mod removal;
+mod reserve;
 pub mod rig;
 mod session;
 mod shared;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use ringway::broken::Broken;
 use ringway::uring::Errno;
-use ringway::{Batch, NodeId};
+use ringway::{Batch, ChangeError, NodeId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
 use crate::nodes::checks::BUCKET;
+use crate::nodes::tails::found;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule};
 
@@ -30,6 +31,46 @@ fn a_foreign_program_on_one_disk_takes_no_version_and_on_two_disks_all() {
         stage.keeps(4, secs(6))?;
         stage.fill(nodes[1], MIB);
         stage.until("gives_way", secs(5), |stage| stage.versions() == 0)
+    });
+}
+
+/// Each look costs a commit on btrfs.
+#[test]
+fn a_full_node_that_is_outvoted_looks_at_its_disk_a_few_times_a_second() {
+    passes_and_finds("looks", Broken::OutvotedNodeHurries, |seed| {
+        let mut stage = Stage::on_small_disks(seed, true)?;
+        stage.overwrite(5, BYTES)?;
+        stage.fill(THIRD, FLOOR / 2);
+        stage.keeps(4, secs(35))?;
+        let every_look = Rule::new(Fault::Slow(millis(1))).on(OpKind::Space).times(u64::MAX);
+        let rule = stage.cluster.sim.fault(THIRD, every_look);
+        stage.keeps(4, secs(10))?;
+        let looks = stage.cluster.sim.hits(THIRD, rule);
+        (looks < 70).then_some(()).ok_or_else(|| found("looks", format!("{looks} in ten seconds")))
+    });
+}
+
+/// Regression test: all that was deleted below level 20 counted as room that is about to be free, and puts waited.
+#[test]
+fn below_the_level_a_put_waits_for_no_room_of_keys_that_have_gone() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut stage = Stage::upgraded(seed)?;
+        stage.keep(Some(0))?;
+        stage.overwrite(4, MIB as usize)?;
+        stage.cluster.go_on(secs(5))?;
+        for node in stage.cluster.nodes() {
+            stage.cluster.sim.host(node).disk.set_capacity("/data", 200 * MIB);
+            stage.fill(node, 3 * MIB);
+        }
+        stage.cluster.go_on(secs(3))?;
+        let began = stage.cluster.sim.now();
+        let answer = stage.try_put(KEY, BYTES)?;
+        let waited = stage.cluster.sim.now().since(began);
+        assert!(
+            matches!(answer, Err(ChangeError::DiskFull { .. })) && waited < secs(3),
+            "{answer:?}, {waited:?}"
+        );
+        Ok(())
     });
 }
 

@@ -6,11 +6,11 @@ use ringway::manifest::State;
 use ringway::{Batch, LogIndex};
 use support::seeds::Seeds;
 
-use crate::nodes::checks::{BUCKET, BUCKET_RECORD};
-use crate::nodes::{millis, secs, seeds};
+use crate::nodes::checks::{BUCKET, BUCKET_RECORD, Found};
+use crate::nodes::{secs, seeds};
 
-use super::calls::restore_batch;
-use super::stage::{FIRST, HOUR, KEY, PLACE, Stage, passes_and_finds};
+use super::calls::{Place, restore_batch};
+use super::stage::{FIRST, HOUR, KEY, PLACE, SHARD, Stage, passes_and_finds};
 
 const BYTES: usize = 20_000;
 const ALL: LogIndex = LogIndex(u64::MAX);
@@ -116,27 +116,44 @@ fn versions_go_by_themselves_after_their_time_and_the_last_one_ends_a_deleted_bu
 
 /// The versions of the first entry at level 20 lie at the horizon, and the next tick forgot them. That broke their
 /// promise, and ended the whole past from before the upgrade.
+/// Upgrades a cluster, and raises its level so that an overwrite is the first entry after that.
+fn switched_by_an_overwrite(seed: u64) -> Result<Stage, Found> {
+    let mut stage = Stage::upgraded(seed)?;
+    stage.keep(seed.is_multiple_of(2).then_some(HOUR))?;
+    stage.put(KEY, 100)?;
+    let _raised = stage.cluster.host(FIRST).engine().expect("it runs").admin().raise_level(secs(5));
+    let mut last = LogIndex(0);
+    while stage.look(State::switched).is_none() {
+        assert!(stage.cluster.sim.now() < secs(40), "the level rises");
+        last = stage.put(KEY, 100)?;
+    }
+    assert_eq!(stage.horizon(), last, "the put comes before the leader's first tick");
+    Ok(stage)
+}
+
 #[test]
 fn an_overwrite_that_is_the_first_entry_after_the_raise_keeps_its_version() {
     seeds::campaign(Seeds::one_of(1..=8), |seed| {
-        let mut stage = Stage::of_last_release(seed)?;
-        stage.keep(seed.is_multiple_of(2).then_some(HOUR))?;
-        for node in stage.cluster.nodes() {
-            stage.cluster.host_mut(node).is_old = false;
-            stage.cluster.kill(node, millis(20));
-            stage.cluster.go_on(secs(3))?;
-        }
-        stage.put(KEY, 100)?;
-        let _raised = stage.cluster.host(FIRST).engine().expect("it runs").admin().raise_level(secs(5));
-        let mut last = LogIndex(0);
-        while stage.look(State::switched).is_none() {
-            assert!(stage.cluster.sim.now() < secs(40), "the level rises");
-            last = stage.put(KEY, 100)?;
-        }
-        assert_eq!(stage.horizon(), last, "the put comes before the leader's first tick");
+        let mut stage = switched_by_an_overwrite(seed)?;
         stage.keeps(1, secs(5))?;
         assert!(stage.look(|state| state.is_whole_since_switch(BUCKET)));
         Ok(())
+    });
+}
+
+/// Regression test: the version of that entry counted as erased, so no node confirmed an erasure until it aged out.
+#[test]
+fn the_version_of_the_first_entry_after_the_raise_delays_no_erasure_of_another_bucket() {
+    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+        let mut stage = switched_by_an_overwrite(seed)?;
+        stage.make_bucket("other")?;
+        (0..2).try_for_each(|_| stage.put("other/key", 100).map(drop))?;
+        let erased = stage.ask(|cluster| cluster.erase_past(Place { bucket: "other", ..PLACE }))?;
+        stage.until("erasures", secs(40), |stage| {
+            let shards = stage.cluster.nodes().into_iter().map(|node| stage.cluster.shard(node, SHARD));
+            shards.flatten().filter(|shard| shard.erasure.confirm(erased).is_ok()).count() == 3
+        })?;
+        stage.keeps(1, secs(1))
     });
 }
 

@@ -59,9 +59,15 @@ impl Stage {
         Self::with(seed, three(), SimOptions::default(), change)
     }
 
-    /// Founds three nodes of the last release.
-    pub fn of_last_release(seed: u64) -> Result<Self, Found> {
-        Self::with(seed, Shape { is_old: true, ..three() }, SimOptions::default(), |_| {})
+    /// Founds three nodes of the last release, and replaces them by this build. The level stays.
+    pub fn upgraded(seed: u64) -> Result<Self, Found> {
+        let mut stage = Self::with(seed, Shape { is_old: true, ..three() }, SimOptions::default(), |_| {})?;
+        for node in stage.cluster.nodes() {
+            stage.cluster.host_mut(node).is_old = false;
+            stage.cluster.kill(node, millis(20));
+            stage.cluster.go_on(secs(3))?;
+        }
+        Ok(stage)
     }
 
     fn with(
