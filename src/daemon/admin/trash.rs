@@ -13,8 +13,7 @@ use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored};
 use crate::store::segment::TrashStatus;
 
 /// Reason why a key is named although a version of it is back.
-const MAYBE_NOT_LAST: &str =
-    "it may have had a later version: no node has the notes of some of the time after this one";
+const MAYBE_NOT_LAST: &str = "it may have had a later version: no node knows all of the time after this one";
 
 /// Request for a page of the files in all members' trashes.
 #[derive(Serialize, Deserialize, Debug)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::members::{self, Question, WITHIN, ask, ask_each};
-use super::migrate::noted_past;
+use super::migrate::{last_noted, noted_past};
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::daemon::http::{Refusal, unavailable};
 use crate::handles::buckets::LocalBuckets;
@@ -220,12 +220,7 @@ fn row(
     past: Option<&KeptPast>,
     trashes: &[(&ShardBuckets, Option<&TrashedBucket>)],
 ) -> BucketRow {
-    // The notes of the trashes end where the manifest begins to keep versions, and count only while it has all.
-    let last_noted = match past.map(|past| past.horizon) {
-        None => manifest.applied,
-        Some(horizon) => horizon.is_first.then(|| horizon.earliest.index.saturating_sub(1)),
-    };
-    let noted = noted_past(manifest, last_noted, trashes);
+    let noted = noted_past(manifest, past.map_or(manifest.applied, |past| last_noted(past.horizon)), trashes);
     let created = past.map(|past| past.created).or(live.map(|live| live.created));
     let existed_at = noted.existed_at.into_iter().chain(created).min().unwrap_or_default();
     let noted_since = noted.since.map(|since| since.max(existed_at));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::reach::last_noted;
 use crate::base::buckets::{NotedRange, bucket_of, reach};
 use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::daemon::buckets::list::ask_for_figures;
@@ -43,8 +44,8 @@ pub(super) fn evidence(source: &Manifest<'_>, nodes: &[NodeId], live: LivePage) 
     evidence
 }
 
-/// Returns the selected keys of buckets whose last deletion precedes a gap in the notes of all members. They may have
-/// had a later version, of which no trash knows.
+/// Returns the selected keys of buckets whose last known deletion is in the notes, and precedes a gap in those of all
+/// members or a version that the manifest has forgotten. They may have had a later version.
 pub(crate) fn maybe_not_last(
     engine: &Engine,
     shard: ShardId,
@@ -61,20 +62,26 @@ pub(crate) fn maybe_not_last(
     };
     let ranges = nodes.values().filter(|one| one.noted_era == era).flat_map(|one| one.noted.iter().copied());
     let ranges: Vec<NotedRange> = ranges.collect();
-    let whole_since = reach(ranges.iter().copied(), applied);
-    let Some(whole_since) = whole_since.filter(|since| ranges.iter().any(|range| range.to < since.index))
-    else {
-        return Ok(Vec::new());
-    };
+    let pasts = || nodes.values().flat_map(|one| &one.pasts);
+    let shortened =
+        BTreeSet::from_iter(pasts().filter(|past| !past.horizon.is_first).map(|past| &*past.name));
+    let last_noted = pasts().find_map(|past| last_noted(past.horizon)).unwrap_or(applied);
+    let gap_ends = reach(ranges.iter().copied(), last_noted)
+        .filter(|since| ranges.iter().any(|range| range.to < since.index))
+        .map_or(0, |since| since.time / Nanos::SECOND.0);
     let buckets =
         BTreeSet::from_iter(nodes.values().flat_map(|one| &one.trashed).map(|bucket| &*bucket.name));
+    if gap_ends == 0 && shortened.is_disjoint(&buckets) {
+        return Ok(Vec::new());
+    }
     let listed = engine.trashed(shard, selection).map_err(unavailable)?.files;
     let mut last_deletions = BTreeMap::new();
     for file in listed.into_iter().filter(|file| file.cause == TrashCause::Deleted) {
         if bucket_of(&file.path).is_some_and(|bucket| buckets.contains(bucket)) {
-            last_deletions.insert(file.path, file.removed_at);
+            last_deletions.insert(file.path, file.kept_as.is_none().then_some(file.removed_at));
         }
     }
-    last_deletions.retain(|_, at| *at < whole_since.time / Nanos::SECOND.0);
+    let is_shortened = |path: &str| bucket_of(path).is_some_and(|bucket| shortened.contains(bucket));
+    last_deletions.retain(|path, noted_at| noted_at.is_some_and(|at| at < gap_ends || is_shortened(path)));
     Ok(last_deletions.into_keys().collect())
 }

@@ -12,5 +12,5 @@ mod state;
 
 pub(crate) use gather::maybe_not_last;
 pub(super) use holds::TrashHolds;
-pub(super) use reach::noted_past;
+pub(super) use reach::{last_noted, noted_past};
 pub(super) use state::noted_state;

@@ -1,7 +1,7 @@
 //! Joins what the trashes of the members have of one bucket.
 
 use crate::base::buckets::reach;
-use crate::shard::types::buckets::{ShardBuckets, TrashedBucket};
+use crate::shard::types::buckets::{Horizon, ShardBuckets, TrashedBucket};
 
 /// Past of a bucket in the trashes.
 pub(crate) struct NotedPast<'a> {
@@ -11,6 +11,12 @@ pub(crate) struct NotedPast<'a> {
     pub(crate) since: Option<u64>,
     /// Earliest time at which the bucket had one of these versions.
     pub(crate) existed_at: Option<u64>,
+}
+
+/// Returns the last entry that the notes have. They end where the manifest begins to keep versions, and count only
+/// while it has all.
+pub(crate) fn last_noted(horizon: Horizon) -> Option<u64> {
+    horizon.is_first.then(|| horizon.earliest.index.saturating_sub(1))
 }
 
 /// Returns the past up to the entry `last` of a manifest. Each node comes with its part of the bucket.

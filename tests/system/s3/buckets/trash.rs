@@ -5,9 +5,9 @@ use serde_json::json;
 use super::calls::moment;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
-use crate::processes::Place;
+use crate::processes::{Place, add_config};
 use crate::s3::store::Store;
-use support::binary::{both_outputs, exited};
+use support::binary::{both_outputs, exited, printed};
 
 #[cfg(feature = "all-tests")]
 #[test]
@@ -115,4 +115,37 @@ fn slow_the_churn_of_one_bucket_leaves_the_versions_of_another_and_most_inodes()
     assert!(store.keys(1, "lake") == Some(before));
     store.fleet.kill(1);
     drop(disk);
+}
+
+/// Regression test: the version from before level 20 came back with exit code 0, in the place of a forgotten one.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_key_from_before_the_level_is_named_if_the_manifest_may_have_forgotten_a_later_version() {
+    let mut store = Store::prepare(Fleet::temporary(1).at_level(19), "1");
+    add_config(&store.fleet.root, 1, "[trash]\nmax_files = 4\n");
+    store.fleet.found();
+    store.told(1, "bucket create lake");
+    let put_and_delete = |store: &Store, key: &str, content: &str| {
+        store.insist(1, &format!("PUT /lake/{key}"), &[], content.repeat(9000).as_bytes()).succeeded();
+        store.done(1, &format!("GET /lake/{key}"), b"");
+        store.done(1, &format!("DELETE /lake/{key}"), b"");
+    };
+    let listed = |store: &Store| printed(&store.run(1, "trash list")).matches("lake/key").count();
+    put_and_delete(&store, "key", "old");
+    put_and_delete(&store, "other", "only");
+    store.fleet.wait("the trash has both", |_| store.row(1, "lake")["trash_files"] == 2);
+    store.fleet.stop(1);
+    store.fleet.level = None;
+    store.fleet.start(1);
+    store.fleet.retry_line(1, "members raise-level");
+    put_and_delete(&store, "key", "new");
+    store.fleet.wait("both versions are listed", |_| listed(&store) == 2);
+    store.told(1, "trash restore lake/other");
+
+    (0..20).for_each(|seed| store.put(1, "lake/busy", seed, 100));
+    store.fleet.wait("the later version is forgotten", |_| listed(&store) == 1);
+    let output = store.run(1, "trash restore lake/key");
+    exited(&output, 9);
+    assert!(both_outputs(&output).contains("it may have had a later version"));
 }
