@@ -45,10 +45,10 @@ pub(crate) enum BucketCommand {
     /// Give a bucket the keys that it had at a time, or in a backup.
     ///
     /// The command shows its plan first. If the nodes lack a version, it names that and changes nothing. Keys that came
-    /// later stay in the bucket's past, so another restore undoes this one. A restore within a shard moves no bytes,
-    /// and needs no room. Clients see each key change by itself; what one
-    /// of them writes meanwhile stays, and is named if the plan changes that key. An interrupted restore goes on when
-    /// the command is repeated with the same time.
+    /// later go to the bucket's past. While they are there, another restore undoes this one. A restore within a shard
+    /// moves no bytes, and needs no room. Clients see each key change by itself; what one of them writes meanwhile
+    /// stays, and is named if the plan changes that key. An interrupted restore goes on when the command is repeated
+    /// with the same time.
     Restore(RestoreBucket),
     /// Erase the deleted and replaced versions of a bucket, or of one key, from every disk and log.
     ///
