@@ -90,7 +90,8 @@ impl LogClock {
     }
 
     /// Returns the places of the log at a time, in the order of the log. There is one, unless the time has fallen for
-    /// good. The clocks before and after each such fall may then give one each.
+    /// good. The clocks before and after each such fall may then give one each. The present ones count only for a
+    /// time that the log has reached, so an idle log needs an entry first.
     #[must_use]
     pub fn moments(&self, time: u64) -> Vec<Moment> {
         let (mut found, stretches) = self.by_earlier_clocks(time);

@@ -37,10 +37,12 @@ impl<'a> PastHold<'a> {
         // The horizon of a bucket that keeps nothing rises with each removal. The last page shows whether that matters.
         for _ in 0..RACES_MAX {
             let Some(horizon) = head.horizon else { break };
-            if self.move_to(horizon.earliest.index)? {
+            let is_held = self.move_to(horizon.earliest.index)?;
+            // The entry of the hold brings the time of an idle log to the present.
+            head = self.source.head()?;
+            if is_held {
                 break;
             }
-            head = self.source.head()?;
         }
         Ok(head)
     }

@@ -102,6 +102,11 @@ fn slow_a_time_that_occurs_twice_is_refused_and_each_of_its_indexes_gives_its_st
     set_clock(&store, FOLLOWED);
     send(&store, FOLLOWED, "PUT /data/key", b"second");
     assert_eq!(keys_at(&store, FOLLOWED, &in_the_hour, "followed")[1], "during the fall");
+    // No entry has reached this time yet, because the next tick comes after five minutes.
+    set_clock(&store, FOLLOWED + 3);
+    send(&store, FOLLOWED + 3, "GET /data/key", b"");
+    let idle = moment_ahead(FOLLOWED + 2);
+    assert_eq!(keys_at(&store, FOLLOWED + 3, &idle, "idle"), ["before the jump", "second"]);
     set_clock(&store, AHEAD);
     send(&store, AHEAD, "PUT /data/key", b"after the second");
 
@@ -128,7 +133,7 @@ fn slow_right_after_a_clock_is_set_back_a_restore_takes_the_time_of_the_list() {
     send(&store, AHEAD, "PUT /data/key", b"third");
 
     let list: Value =
-        serde_json::from_str(&printed(&run_with_clock(&store, "bucket list --json"))).expect("JSON");
+        serde_json::from_str(&printed(&run_with_clock(&store, "bucket list -o json"))).expect("JSON");
     let since = list["buckets"][0]["restorable_since"].as_u64().expect("a time");
     let since = text_of(UNIX_EPOCH + Duration::from_secs(since));
     assert!(since <= at, "{since} is after {at}");
