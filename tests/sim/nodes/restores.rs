@@ -167,7 +167,7 @@ fn slow_a_restore_shows_no_wrong_object_under_power_cuts_and_its_repetition_brin
         let mut restored = Outcomes::new();
         for round in 0..3 {
             let node = chance.one_of(&nodes);
-            let limit = (1 + chance.below(3), chance.below(50) as u64);
+            let limit = (1 + chance.below(3), chance.below(20) as u64);
             let (outcomes, has_ended) = backup.attempt(&mut cluster, node, round.to_string(), Some(limit))?;
             interruptions.set(interruptions.get() + u64::from(!has_ended));
             restored.extend(outcomes.into_iter().filter(|(_, outcome)| is_back(*outcome)));
@@ -195,7 +195,8 @@ fn slow_a_restore_shows_no_wrong_object_under_power_cuts_and_its_repetition_brin
         backup.check_manifests(&cluster);
         backup.check_reads(&mut cluster, &restored)
     });
-    assert!(!ran.is_complete || interruptions.get() >= ran.count, "the cuts meet running transfers");
+    let met = interruptions.get();
+    assert!(!ran.is_complete || met >= ran.count, "only {met} cuts meet running transfers");
 }
 
 #[cfg(feature = "all-tests")]
