@@ -44,6 +44,8 @@ pub enum Broken {
     SmallestDiskIgnored,
     /// A budget counts no room for forgotten versions until their files are gone.
     LeavingUncounted,
+    /// Below level 20, the room of each deleted key counts as about to be free, for good.
+    LeavingBeforeSwitch,
     /// A full node looks at its disk ten times a second, although the other voters keep the past.
     OutvotedNodeHurries,
     /// A voter that is silent affords any past.

@@ -26,10 +26,8 @@ impl Buckets {
     /// Tells the other shards of the disk what this one takes.
     pub(crate) fn post(&self, state: &State) {
         let used = self.past_use(state);
-        let is_alone =
-            self.outvoted_since.get().is_some_and(|at| Core::current().now().since(at) >= OUTVOTED_AFTER);
         // No write of this node waits for a past that the other voters afford.
-        let posted = if is_alone { PastUse { yielding: Room::default(), ..used } } else { used };
+        let posted = if self.stays_outvoted() { PastUse { yielding: Room::default(), ..used } } else { used };
         if !self.replica.is_stopped() {
             self.replica.past_seat.post(posted);
         }
@@ -52,9 +50,7 @@ impl Buckets {
         let outvoted = self.replica.problems.reporter();
         loop {
             // Quick looks bring an outvoted node no room, and each costs a commit on btrfs.
-            let is_pressed = self.replica.has_new_formats()
-                && self.review().await
-                && (!self.stays_outvoted() || broken::is(Broken::OutvotedNodeHurries));
+            let is_pressed = self.replica.has_new_formats() && self.review().await && !self.stays_outvoted();
             outvoted.set(self.outvoted_problem());
             if self.replica.stops_within(if is_pressed { PRESSED_LOOK } else { LOOK }).await {
                 return;
@@ -122,6 +118,7 @@ impl Buckets {
 
     fn stays_outvoted(&self) -> bool {
         self.outvoted_since.get().is_some_and(|since| Core::current().now().since(since) >= OUTVOTED_AFTER)
+            && !broken::is(Broken::OutvotedNodeHurries)
     }
 
     /// Returns the problem of a node that is to keep nothing, and has to keep what the other voters do.

@@ -123,7 +123,8 @@ impl Buckets {
         }
         let freed = stored.less(self.table.borrow().stored);
         // Before the switch, no review would end that count.
-        if freed != Room::default() && state.switched().is_some() {
+        let is_counted = state.switched().is_some() || broken::is(Broken::LeavingBeforeSwitch);
+        if freed != Room::default() && is_counted {
             self.note_leaving(changes.went().map(|entry| entry.id), freed);
         }
         // The next put has to know of the room that would give way. Small versions can wait for the next review.

@@ -53,24 +53,25 @@ fn a_full_node_that_is_outvoted_looks_at_its_disk_a_few_times_a_second() {
 /// Regression test: all that was deleted below level 20 counted as room that is about to be free, and puts waited.
 #[test]
 fn below_the_level_a_put_waits_for_no_room_of_keys_that_have_gone() {
-    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+    passes_and_finds("waits", Broken::LeavingBeforeSwitch, |seed| {
         let mut stage = Stage::upgraded(seed)?;
+        stage.put(KEY, MIB as usize)?;
+        stage.commit(Batch::new().delete(KEY))?;
+        // New settings make each node tell its figures at once.
         stage.keep(Some(0))?;
-        stage.overwrite(4, MIB as usize)?;
-        stage.cluster.go_on(secs(5))?;
         for node in stage.cluster.nodes() {
             stage.cluster.sim.host(node).disk.set_capacity("/data", 200 * MIB);
-            stage.fill(node, 3 * MIB);
         }
-        stage.cluster.go_on(secs(3))?;
+        // The later rounds take what the nodes have freed.
+        for _ in 0..3 {
+            stage.cluster.nodes().into_iter().for_each(|node| stage.fill(node, 3 * MIB));
+            stage.cluster.go_on(secs(4))?;
+        }
         let began = stage.cluster.sim.now();
         let answer = stage.try_put(KEY, BYTES)?;
+        assert!(matches!(answer, Err(ChangeError::DiskFull { .. })), "{answer:?}");
         let waited = stage.cluster.sim.now().since(began);
-        assert!(
-            matches!(answer, Err(ChangeError::DiskFull { .. })) && waited < secs(3),
-            "{answer:?}, {waited:?}"
-        );
-        Ok(())
+        (waited < secs(3)).then_some(()).ok_or_else(|| found("waits", format!("{waited:?}")))
     });
 }
 

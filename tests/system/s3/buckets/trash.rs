@@ -5,7 +5,7 @@ use serde_json::json;
 use super::calls::moment;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
-use crate::processes::{Place, add_config};
+use crate::processes::Place;
 use crate::s3::store::Store;
 use support::binary::{both_outputs, exited, printed};
 
@@ -123,7 +123,8 @@ fn slow_the_churn_of_one_bucket_leaves_the_versions_of_another_and_most_inodes()
 #[ignore = "CI tier"]
 fn slow_a_key_from_before_the_level_is_named_if_the_manifest_may_have_forgotten_a_later_version() {
     let mut store = Store::prepare(Fleet::temporary(1).at_level(19), "1");
-    add_config(&store.fleet.root, 1, "[trash]\nmax_files = 4\n");
+    store.fleet.use_default_trash(1);
+    store.fleet.add_to_all("[trash]\nfree_percent = 0\nmax_files = 4\n");
     store.fleet.found();
     store.told(1, "bucket create lake");
     let put_and_delete = |store: &Store, key: &str, content: &str| {
