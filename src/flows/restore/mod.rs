@@ -46,5 +46,4 @@ pub(crate) use route::{answer_member, writer_of};
 pub use send::Transfer;
 #[cfg(feature = "backup")]
 pub(crate) use send::transfer_len;
-#[cfg(feature = "server")]
 pub(crate) use writer::{FirstPut, Outcome, Step, Writer};
