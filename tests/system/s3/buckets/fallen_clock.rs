@@ -104,7 +104,8 @@ fn slow_a_time_that_occurs_twice_is_refused_and_each_of_its_indexes_gives_its_st
     assert_eq!(keys_at(&store, FOLLOWED, &in_the_hour, "followed")[1], "during the fall");
     // No entry has reached this time yet, because the next tick comes after five minutes.
     set_clock(&store, FOLLOWED + 3);
-    send(&store, FOLLOWED + 3, "GET /data/key", b"");
+    // A signature may be 15 minutes off, so only the new clock takes this one.
+    send(&store, FOLLOWED + 3 + 14, "GET /data/key", b"");
     let idle = moment_ahead(FOLLOWED + 2);
     assert_eq!(keys_at(&store, FOLLOWED + 3, &idle, "idle"), ["before the jump", "second"]);
     set_clock(&store, AHEAD);
