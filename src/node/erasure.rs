@@ -59,8 +59,8 @@ async fn in_replica(node: &CoreNode, id: ShardId, index: LogIndex) -> Option<Rem
         .then(|| Remains::passing("it has a copy of the shard that is neither open nor deleted"))
 }
 
-/// Looks for files that only an operator removes: the log before a `rejoin`, the quarantine, and the files that a
-/// recovery has left to this node alone.
+/// Looks for files that only an operator removes: the log before a `rejoin`, the quarantine, the files that a
+/// recovery has left to this node alone, and the changed or damaged keys of a shard that it has given up.
 async fn set_aside(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> Result<Option<Remains>, Errno> {
     let config = &node.parts.config;
     let lasting = |path: &Path, what: &str| {
@@ -85,6 +85,16 @@ async fn set_aside(node: &CoreNode, shard: ShardId, scope: &ErasureScope) -> Res
     if String::from_utf8_lossy(&listed).lines().any(|path| !path.is_empty() && may_be_of(scope, path)) {
         let what = "lists files that may be erased versions, which have to go first";
         return Ok(lasting(&config.root.join(list), what));
+    }
+    if node.shards.get(&shard).is_none() {
+        let left = config.segments_dir(shard).join(scope.path.as_ref().unwrap_or(&scope.bucket));
+        let is_left = match names_in(&left).await {
+            Err(Errno::NOT_A_DIRECTORY) => true,
+            names => scope.path.is_none() && !names?.is_empty(),
+        };
+        if is_left {
+            return Ok(lasting(&left, "has stayed without its shard, and may have an erased version"));
+        }
     }
     Ok(None)
 }

@@ -21,6 +21,7 @@ use super::drafts::Drafts;
 use super::files::Files;
 use super::inventory::record::Record;
 use super::landing::Lander;
+use super::path::is_put_file;
 use super::pins::Pins;
 use super::private_files::PrivateFiles;
 use super::quarantine::Quarantine;
@@ -89,9 +90,9 @@ impl Store {
             }
         }
         for id in self.removal.unheld_objects() {
-            // A file that has changed, or cannot be examined, may be somebody's work.
+            // A file that has changed, or cannot be examined, may be somebody's work, unless it is hidden.
             let suspect = self.inventory.table().known(id).map(|(record, _)| record.clone());
-            if let Some(record) = suspect
+            if let Some(record) = suspect.filter(|record| !is_put_file(record.path.as_str()))
                 && self.directory.look_at_path(&record.path, &Folders::default()).await != Ok(None)
             {
                 continue;

@@ -171,6 +171,14 @@ fn long_no_engine_starts_on_a_cut_that_the_next_writer_has_replaced() {
     assert_eq!(play(810_181, Plan::drawn(810_181)).1, Ok(()));
 }
 
+/// A damaged version stayed for good on a node that gave its shard up, and no erasure reached it.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "long tier"]
+fn long_a_damaged_version_leaves_a_node_that_gives_its_shard_up() {
+    assert_eq!(play(830_045, Plan::drawn(830_045)).1, Ok(()));
+}
+
 /// The empty folders of the objects stayed on a node that had an engine, and gave the shard up.
 #[cfg(feature = "all-tests")]
 #[test]

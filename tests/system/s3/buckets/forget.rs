@@ -152,6 +152,15 @@ fn slow_a_node_that_has_given_the_shard_up_takes_the_command_and_confirms_it() {
     assert_eq!(done["confirmed"], json!([1, 2, 3]));
     store.expect_no_traces();
 
+    // A key stays like this if its file had changed when the node gave the shard up.
+    support::binary::write(&store.fleet.segments(former), "lake/changed", b"the key, and more");
+    store.told(former, "bucket forget lake --key other --yes");
+    for scope in ["lake --key changed", "lake"] {
+        let output = store.run(former, &format!("bucket forget {scope} --yes"));
+        let said = both_outputs(&output);
+        assert!(output.status.code() == Some(9) && said.contains("has stayed without its shard"), "{said}");
+    }
+
     let holder = store.fleet.numbers().find(has_log).expect("one has it");
     store.fleet.kill(holder);
     refused(&store.run(former, "trash empty --yes"), 9, "no holder of shard 0 answers");
