@@ -185,14 +185,13 @@ impl Tails {
             return Ok(None);
         }
         // A deleted segment keeps its name for a while. Its bytes are no part of the new file.
-        let deleted = self
-            .replica
-            .store
-            .inventory
-            .id_at(&tail.path)
-            .filter(|id| self.replica.manifest().has_removed(id));
-        if let Some(id) = deleted.filter(|_| !claim.is_completion) {
-            self.replica.store.removal.take_name(id, self.applied_to()).await.map_err(unopened)?;
+        if !claim.is_completion {
+            let store = &self.replica.store;
+            let is_removed = |id: &_| self.replica.manifest().has_removed(id);
+            Box::pin(store.removal.clear_unfinished(&tail.path, is_removed)).await.map_err(unopened)?;
+            if let Some(id) = store.inventory.id_at(&tail.path).filter(is_removed) {
+                store.removal.take_name(id, self.applied_to()).await.map_err(unopened)?;
+            }
         }
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);

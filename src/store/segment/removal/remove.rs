@@ -296,6 +296,23 @@ impl Removal {
         self.quarantine.set_aside_from(staging, &name, &whence, &found, &Why::Unknown(found)).await
     }
 
+    /// Removes the files that failed landings of removed segments have left at a path.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub(crate) async fn clear_unfinished(
+        &self,
+        path: &RelativePath,
+        is_removed: impl Fn(&SegmentId) -> bool,
+    ) -> Result<(), DiskError> {
+        let ids = BTreeSet::from_iter(self.base.inventory.table().intents_at(path).iter().map(|one| one.id));
+        for id in ids.into_iter().filter(is_removed) {
+            let _claim = self.staging.give_up(id).await?;
+            self.take_unfinished(id, None).await?;
+        }
+        Ok(())
+    }
+
     /// Removes the file that a failed landing has left under a segment's name.
     async fn take_unfinished(&self, id: SegmentId, why: Option<&Why>) -> Result<Gone, DiskError> {
         let paths: BTreeSet<RelativePath> =

@@ -171,6 +171,14 @@ fn long_no_engine_starts_on_a_cut_that_the_next_writer_has_replaced() {
     assert_eq!(play(810_181, Plan::drawn(810_181)).1, Ok(()));
 }
 
+/// A sealed file had landed without its record, and was deleted. The next growing file of that name began with it.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_growing_file_does_not_begin_with_a_deleted_one_that_has_landed_without_a_record() {
+    assert_eq!(play(830_233, Plan::drawn(830_233)).1, Ok(()));
+}
+
 /// A damaged version stayed for good on a node that gave its shard up, and no erasure reached it.
 #[cfg(feature = "all-tests")]
 #[test]
