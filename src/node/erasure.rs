@@ -37,7 +37,7 @@ pub(crate) async fn erase_here(
         Ok(erased) => erased.has_expected.then(|| Remains::passing("files are on their way to its trash")),
         Err(error) => Some(Remains::passing(format!("its trash cannot be erased: {error}"))),
     };
-    let remains = match of_replica.or(of_files) {
+    let remains = match of_replica.or(of_files).or(unnamed(node, shard).await) {
         None => set_aside(node, shard, scope)
             .await
             .unwrap_or_else(|errno| Some(Remains::passing(format!("its folders cannot be read: {errno}")))),
@@ -48,6 +48,17 @@ pub(crate) async fn erase_here(
 
 fn of_trash(trashed: TrashedPaths, remains: Option<Remains>) -> NodeErasure {
     NodeErasure { trash_files: trashed.kept.inodes, trash_bytes: trashed.kept.bytes, remains }
+}
+
+/// Looks for files of the trash whose paths the node did not know, as after a crash or without its log.
+async fn unnamed(node: &CoreNode, shard: ShardId) -> Option<Remains> {
+    let files = node.trash.as_ref()?.select(shard, &str::is_empty).await.kept.inodes;
+    (files > 0).then(|| Remains {
+        why: format!(
+            "its trash has files without a path ({files}), which may be erased versions; look at them, and empty it"
+        ),
+        is_lasting: true,
+    })
 }
 
 async fn in_replica(node: &CoreNode, id: ShardId, index: LogIndex) -> Option<Remains> {

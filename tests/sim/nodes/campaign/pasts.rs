@@ -129,7 +129,11 @@ impl Run {
     /// Waits until no member has a file of a forgotten version.
     pub fn check_forgotten(&mut self) -> Result<(), Found> {
         self.soon(|run| {
-            Ok(run.cluster.check_forgotten(|node, shard| !run.keeps_own_files(node, shard)).err())
+            // A node whose log a recovery has set aside knows no buckets, and gives its shard up to the trash. Only the
+            // daemon's command erases that.
+            let is_given_up = |name: &str| run.recoveries > 0 && name.contains("/trash/");
+            let counts = |node, shard, name: &str| !run.keeps_own_files(node, shard) && !is_given_up(name);
+            Ok(run.cluster.check_forgotten(counts).err())
         })
     }
 

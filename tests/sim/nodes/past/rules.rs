@@ -110,7 +110,7 @@ fn versions_go_by_themselves_after_their_time_and_the_last_one_ends_a_deleted_bu
         assert_eq!(stage.versions(), 4);
         stage.until("ages", secs(30), |stage| stage.versions() == 0)?;
         stage.cluster.settle()?;
-        stage.cluster.check_forgotten(|_, _| true)
+        stage.cluster.check_forgotten(|_, _, _| true)
     });
 }
 

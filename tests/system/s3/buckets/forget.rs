@@ -92,6 +92,29 @@ fn slow_the_logs_are_purged_without_a_question_if_no_version_is_kept() {
     }
 }
 
+/// Regression test: a node whose log was set aside gave the shard up. Its trash then had replaced keys without their
+/// paths, and it confirmed their erasure.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_confirms_nothing_while_its_trash_has_a_file_without_a_path() {
+    let mut store = Store::found(1, "1");
+    store.told(1, "bucket create lake");
+    store.put_and_delete_secret("lake");
+    store.fleet.stop(1);
+    let name = format!("node-1/shard-0000/.ringway/trash/{:016x}-{:08x}-{}", 1, 0, "ab".repeat(32));
+    support::binary::write(&store.fleet.root, &name, SECRET.as_bytes());
+    store.fleet.start(1);
+    store.fleet.all_ready();
+
+    let output = store.run(1, "bucket forget lake --yes");
+    let said = both_outputs(&output);
+    assert!(output.status.code() == Some(9) && said.contains("files without a path (1)"), "{said}");
+    store.told(1, "trash empty --yes");
+    assert_eq!(store.told(1, "bucket forget lake --yes")["confirmed"], json!([1]));
+    store.expect_no_traces();
+}
+
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
