@@ -328,6 +328,7 @@ impl Run {
             if best.iter().all(|best| *best == Best::Good) {
                 break;
             }
+            let applied = self.cluster.shard(*node, shard).map(|one| one.group().state().applied());
             let disk = &self.cluster.sim.host(*node).disk;
             for name in
                 disk.paths(&format!("{ROOT}/{}", shard.group().folder())).iter().filter(|name| is_copy(name))
@@ -340,7 +341,13 @@ impl Run {
                     let is_spent = !counts_sources
                         && name.contains("/drafts/")
                         && self.copies.removed.contains(&(*node, one.1));
+                    // A node that lacks an object's entry has an earlier object under that name, and may remove it.
+                    let is_earlier = !counts_sources
+                        && is_object(path)
+                        && name.contains("/segments/")
+                        && applied.is_some_and(|applied| applied < one.0.index);
                     !is_spent
+                        && !is_earlier
                         && one.2 == bytes
                         && **best < Best::Good
                         && (may_be_source || belongs(name, path, one))
