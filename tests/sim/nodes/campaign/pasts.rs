@@ -137,11 +137,14 @@ impl Run {
         })
     }
 
+    /// Returns a version that is neither promised nor held.
+    pub fn yielding_version(&self, shard: ShardId) -> Option<SegmentId> {
+        self.due_version(shard, |state, _| state.keep_of(BUCKET).is_none() && state.held_at(BUCKET).is_none())
+    }
+
     /// Checks that a put was not refused for the sake of versions that are neither promised nor held.
     pub fn check_gave_way(&self, shard: ShardId) -> Result<(), Found> {
-        match self
-            .due_version(shard, |state, _| state.keep_of(BUCKET).is_none() && state.held_at(BUCKET).is_none())
-        {
+        match self.yielding_version(shard) {
             Some(id) => Err(found("gives_way", format!("a put is refused, and shard {shard} keeps {id}"))),
             None => Ok(()),
         }

@@ -62,12 +62,17 @@ impl Run {
     /// Puts objects until that fails for lack of space, and returns their paths.
     fn put_until_full(&mut self, holders: &[NodeId]) -> Result<Vec<String>, Found> {
         let mut paths = Vec::new();
-        for number in 1.. {
+        // Placement may move the shard to disks that never fill.
+        for number in 1..=FREE_BYTES / 16_000 {
             let (path, began) = (format!("busy/filling-{number}"), self.now());
             let bytes = content(number, [16_000, 16_000, 400_000][self.choose(3) as usize]);
+            // A put waits while the past of any shard on its disk could give way.
+            let may_wait =
+                self.cluster.shards().into_iter().any(|shard| self.yielding_version(shard).is_some());
+            let patience = secs(if may_wait { 16 } else { 4 });
             match self.commit_busy(&[], || Batch::new().put(&path, bytes.to_vec()))? {
                 Ok(()) => paths.push(path),
-                Err(ChangeError::DiskFull { .. }) if self.now().since(began) < secs(4) => {
+                Err(ChangeError::DiskFull { .. }) if self.now().since(began) < patience => {
                     self.check_gave_way(SHARD)?;
                     break;
                 }
