@@ -153,7 +153,7 @@ fn a_majority_needs_room_for_the_changes_and_for_their_undoing() {
         plan.check_room(3, &rooms).and_then(|()| check_undoing(&plan, 3, &rooms))
     };
     for (tight, words) in [
-        (BucketRoom { free: [8191, 1], ..roomy }, "writes 8.00 KiB in 1 files, and node 2, 3"),
+        (BucketRoom { free: [8191, 1], ..roomy }, "writes 8.00 KiB in 1 file, and node 2, 3"),
         (BucketRoom { free: [8192, 0], ..roomy }, "writes"),
         (BucketRoom { for_undoing: Some([8191, 1]), ..roomy }, "could not be undone"),
         (BucketRoom { beside_undoing: [0, 1], ..roomy }, "could not be undone"),
