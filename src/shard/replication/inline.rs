@@ -285,7 +285,8 @@ impl Replication {
     /// Returns whether the log need not keep the content of a missing segment, because this node can fetch it.
     pub(super) fn is_left_to_others(&self, id: SegmentId) -> bool {
         // A log that filled the disk could not take the deletions that free it.
-        self.is_served_by_others(id) || (self.is_full.get() && self.have_others(&[id]))
+        let lacks_room = self.is_full.get() || self.replica.is_reserve_reached();
+        self.is_served_by_others(id) || (lacks_room && self.have_others(&[id]))
     }
 
     /// Returns whether a missing object has no content in its entry, although other files of that entry have.
