@@ -39,7 +39,8 @@ fn while_stopped(root: &Path, nodes: &mut [Running], change: impl FnOnce(&Path))
     nodes[0].kill();
     change(&segments(root, 1));
     nodes[0] = start(root, 1);
-    until("the node is ready", || is_ready(root, 1));
+    let status = || support::binary::both_outputs(&run_at(root, 1, &["status"]));
+    support::wait::until_or_tell("the node is ready", || is_ready(root, 1), status);
 }
 
 fn remove(directory: &Path, names: &[&str]) {
