@@ -146,6 +146,9 @@ fn slow_a_file_of_another_watcher_is_named_if_it_was_removed_or_overwritten_whil
 fn slow_a_file_that_goes_together_with_the_record_of_the_watcher_is_named() {
     let Place { root, .. } = &Place::new();
     let mut nodes = watched(root, 2, "");
+    // The watcher has registered the imported files once more.
+    let status = || support::binary::printed(&run_at(root, 1, &["status"]));
+    until("node 2 has these versions", || status().contains("complete on 2 of 2 nodes"));
     while_stopped(root, &mut nodes, |ours| {
         remove(&root.join("node-1"), &["registered-0000.json"]);
         remove(ours, &[&old(0)]);
