@@ -14,7 +14,7 @@ use crate::nodes::millis;
 
 use super::growing::SHARD;
 use super::growing::logs::LOG;
-use super::plan::{FEATURES, Item, event_kinds};
+use super::plan::{FEATURES, Item, TRUSTING_ONE_CLOCK, event_kinds};
 use super::run::Run;
 
 /// Longest time between two looks at the features.
@@ -123,7 +123,11 @@ impl Table {
         let pairs = items()
             .into_iter()
             .flat_map(|one| items().into_iter().take(one as usize).map(move |other| (one, other)));
-        pairs.filter(|(one, other)| self.0[*one as usize][*other as usize] == 0).collect()
+        // A wrong clock need not meet the items with which one clock may decide. A join begins with a leave.
+        let trusts = |item| TRUSTING_ONE_CLOCK.contains(&item) || item == Item::Join;
+        let excludes = |one, other| one == Item::WrongClock && trusts(other);
+        let possible = pairs.filter(|(one, other)| !excludes(*one, *other) && !excludes(*other, *one));
+        possible.filter(|(one, other)| self.0[*one as usize][*other as usize] == 0).collect()
     }
 }
 

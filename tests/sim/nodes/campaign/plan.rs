@@ -109,7 +109,7 @@ const OF_OBJECTS: [(Item, u64); 4] =
     [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60), (Item::Restores, 60)];
 
 /// Items with which one clock may decide: in a former release, in a majority of one node, or in an engine's files.
-const TRUSTING_ONE_CLOCK: [Item; 7] = [
+pub const TRUSTING_ONE_CLOCK: [Item; 7] = [
     Item::Upgrade,
     Item::Leave,
     Item::Vote,
