@@ -154,6 +154,7 @@ fn a_pair_counts_only_while_both_of_its_items_are_at_work() {
     let mut table = Table::new();
     table.add(&run.overlaps);
     let empty = table.empty_cells();
-    assert_eq!(empty.len(), items().len() * (items().len() - 1) / 2 - 2);
+    // Two pairs have overlapped, and seven of a wrong clock need not.
+    assert_eq!(empty.len(), items().len() * (items().len() - 1) / 2 - 2 - 7);
     assert!(empty.contains(&(Item::Pause, Item::Kill)) && !empty.contains(&(Item::Rot, Item::Kill)));
 }
