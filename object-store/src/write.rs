@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::path::Path;
 use object_store::{Attributes, Error, Extensions, PutMode, PutPayload, PutResult, Result};
-use ringway::internal::PutStream;
+use ringway::internal::PieceStream;
 use ringway::{
     Batch, ChangeError, Committed, Condition, Content, Digest, LocateError, SegmentId, Shard, repeat,
 };
@@ -34,8 +34,8 @@ pub struct Put {
 }
 
 /// Sends a content to all holders, for a put that follows.
-pub async fn stream(shard: &Shard, payload: &PutPayload) -> Result<PutStream, ChangeError> {
-    let stream = PutStream::begin(shard, Some(payload.content_length() as u64)).await?;
+pub async fn stream(shard: &Shard, payload: &PutPayload) -> Result<PieceStream, ChangeError> {
+    let stream = PieceStream::begin(shard, Some(payload.content_length() as u64)).await?;
     stream.write(payload.as_ref().to_vec()).await?;
     Ok(stream)
 }

@@ -1,6 +1,6 @@
 //! Look-ups of uploads in parts, and the join of their parts. An `UploadRecord` makes the batches that change one.
 
-use super::put_stream::PutStream;
+use super::piece_stream::PieceStream;
 use super::repeat::{repeat, with_room};
 use super::shard::Shard;
 use crate::base::ids::SegmentId;
@@ -24,7 +24,7 @@ pub enum Joined {
     /// The content travels in the entry.
     Small(Vec<u8>),
     /// Each holder makes the content of its own parts.
-    Drafts(PutStream),
+    Drafts(PieceStream),
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type names them")]
@@ -78,7 +78,7 @@ impl Uploads<'_> {
     /// Joins parts, which have so many bytes together. This or the commit fails if one of them is deleted meanwhile.
     pub async fn join(self, parts: &[SegmentId], bytes: u64) -> Result<Joined, ChangeError> {
         if bytes > INLINE_FILE_BYTES_MAX {
-            return PutStream::join(self.0, parts.to_vec()).await.map(Joined::Drafts);
+            return PieceStream::join(self.0, parts.to_vec()).await.map(Joined::Drafts);
         }
         let mut all = Vec::new();
         for id in parts {

@@ -21,7 +21,7 @@ use super::wire::error::{Code, Result};
 use super::wire::head::number;
 use super::wire::signature::UNSIGNED;
 use crate::base::limits::CHUNK_BYTES;
-use crate::handles::put_stream::PutStream;
+use crate::handles::piece_stream::PieceStream;
 use crate::handles::shard::Shard;
 use crate::shard::types::content::Content;
 
@@ -73,7 +73,7 @@ pub(super) struct Received {
 /// Content that waits for its commit.
 pub(super) enum Kept {
     InMemory(Vec<u8>),
-    Streamed(PutStream),
+    Streamed(PieceStream),
 }
 
 impl Payload {
@@ -200,7 +200,7 @@ impl Payload {
     ) -> Result<(Kept, Received)> {
         if let Some(bytes) = self.given.bytes.filter(|bytes| *bytes > CHUNK_BYTES as u64) {
             // The holders judge the size before the client is asked for its body.
-            let stream = PutStream::begin(shard, Some(bytes)).await?;
+            let stream = PieceStream::begin(shard, Some(bytes)).await?;
             let first = self.piece(|| size.at(0)).await?;
             return self.stream_from(first, stream, size, arrival).await;
         }
@@ -208,7 +208,7 @@ impl Payload {
         if !self.has_more().await? {
             return Ok((Kept::InMemory(first), self.finish()?));
         }
-        let stream = PutStream::begin(shard, self.given.bytes).await?;
+        let stream = PieceStream::begin(shard, self.given.bytes).await?;
         self.stream_from(first, stream, size, arrival).await
     }
 
@@ -216,7 +216,7 @@ impl Payload {
     async fn stream_from(
         mut self,
         mut piece: Vec<u8>,
-        stream: PutStream,
+        stream: PieceStream,
         size: &PieceSize<'_>,
         arrival: &mut Arrival<'_>,
     ) -> Result<(Kept, Received)> {

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use crate::base::ids::Digest;
 use crate::base::limits::CHUNK_BYTES;
-use crate::handles::put_stream::PutStream;
+use crate::handles::piece_stream::PieceStream;
 use crate::handles::shard::Shard;
 use crate::shard::types::buckets::BucketVersion;
 use crate::shard::types::change::ChangeError;
@@ -31,7 +31,7 @@ pub(crate) struct Payload {
 
 enum Sink {
     Memory(Vec<u8>),
-    Stream(PutStream),
+    Stream(PieceStream),
 }
 
 /// Reason why a reader has given no payload.
@@ -47,7 +47,7 @@ impl Incoming {
     pub(crate) async fn begin(shard: &Shard, version: &BucketVersion) -> Result<Self, ChangeError> {
         let sink = match version.bytes {
             bytes @ ..=MEMORY_BYTES_MAX => Sink::Memory(Vec::with_capacity(bytes as usize)),
-            bytes => Sink::Stream(PutStream::begin(shard, Some(bytes)).await?),
+            bytes => Sink::Stream(PieceStream::begin(shard, Some(bytes)).await?),
         };
         Ok(Self {
             root: version.root.clone(),

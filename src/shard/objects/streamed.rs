@@ -1,7 +1,8 @@
 //! Contents that go to the holders as streams: those that a batch brings, and those that were written before it.
 
 use std::mem::take;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
+use std::sync::OnceLock;
 
 use super::plan::{ObjectContent, Uploaded};
 use super::state::Objects;
@@ -52,7 +53,13 @@ impl Objects {
             feed.take_writes(inbox).await;
             this.open_streams.borrow_mut().remove(&id);
         });
-        Ok(OpenStream { id, writes: writes_beside.unwrap_or_else(|| held.clone()), _held: held })
+        Ok(OpenStream {
+            id,
+            folder: self.replica.store.private_files.checkpoints_folder(),
+            last_piece: OnceLock::new(),
+            writes: writes_beside.unwrap_or_else(|| held.clone()),
+            _held: held,
+        })
     }
 
     /// Streams the contents that `take_small` has left. Those in memory and in files share one stream.
@@ -73,18 +80,15 @@ impl Objects {
             if uploaded.is_some() {
                 continue;
             }
-            let feed = match content {
-                PutContent::Streamed(stream) => self
-                    .stream_named(stream.id)
-                    .ok_or_else(|| ChangeError::NoMajority { path: step.path().to_owned() })?,
-                PutContent::Bytes(_) | PutContent::File(_) => {
-                    shared.clone().expect("such a content has opened the stream")
+            let shared = || shared.as_ref().expect("such a content has opened the stream");
+            let (fed, feed) = match content {
+                PutContent::Bytes(bytes) => (shared().add(take(bytes)).await, Rc::clone(shared())),
+                PutContent::File(file) => (Box::pin(shared().add_file(file)).await, Rc::clone(shared())),
+                PutContent::Streamed(stream) => {
+                    let feed = self.stream_named(stream.id)?;
+                    (feed.end_with(stream.last_piece.get().cloned().unwrap_or_default()).await, feed)
                 }
-            };
-            let fed = match content {
-                PutContent::Bytes(bytes) => feed.add(take(bytes)).await,
-                PutContent::File(file) => Box::pin(feed.add_file(file)).await,
-                PutContent::Streamed(_) => feed.end().await,
+                PutContent::Incomplete { .. } => unreachable!("the commit has refused such a content"),
             };
             let fed = fed.map_err(|error| with_path(error, step.path()))?;
             *uploaded = Some(Uploaded::Drafted(ObjectContent::of(fed.bytes, fed.root)));
@@ -113,7 +117,7 @@ impl Objects {
                 PutContent::File(file) => {
                     in_files += self.replica.store.private_files.private_bytes(&file.name).await;
                 }
-                PutContent::Streamed(_) => continue,
+                PutContent::Streamed(_) | PutContent::Incomplete { .. } => continue,
             }
             first.get_or_insert(step.path());
         }
@@ -121,9 +125,12 @@ impl Objects {
         asked.map_err(|error| with_path(error, first.unwrap_or_default()))
     }
 
-    /// Returns a stream, unless another shard or node has opened it, or this shard was closed since.
-    fn stream_named(&self, id: StreamName) -> Option<Rc<Feed>> {
-        self.open_streams.borrow().get(&id)?.upgrade()
+    /// Returns a stream of this shard, unless the shard was closed since. No further attempt could help then.
+    fn stream_named(&self, id: StreamName) -> Result<Rc<Feed>, ChangeError> {
+        self.open_streams.borrow().get(&id).and_then(Weak::upgrade).ok_or_else(|| ChangeError::Disk {
+            why: "the shard was closed on this node since the stream began; send the whole object again"
+                .to_owned(),
+        })
     }
 
     /// Opens the stream that a batch's contents in memory and in files share.

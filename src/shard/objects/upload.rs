@@ -3,6 +3,7 @@
 use std::mem::take;
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::plan::{ObjectContent, Uploaded};
 use super::state::Objects;
@@ -73,6 +74,24 @@ impl Objects {
             None => self.replica.store.private_files.link_private(&file.name).await,
         };
         Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk_failure)?, arrival: None })
+    }
+
+    /// Returns the same content for one attempt of a commit. A private file gets a second name, which that commit
+    /// removes.
+    pub(crate) async fn duplicate_content(&self, content: &PutContent) -> Result<PutContent, ChangeError> {
+        if let Some(why) = self.refusal_of(content) {
+            return Ok(PutContent::Incomplete { why });
+        }
+        Ok(match content {
+            PutContent::Bytes(bytes) => PutContent::Bytes(bytes.clone()),
+            PutContent::File(file) => {
+                let mut link = Box::pin(self.join_parts(file, None)).await?;
+                link.arrival = file.arrival;
+                PutContent::File(link)
+            }
+            PutContent::Streamed(stream) => PutContent::Streamed(Arc::clone(stream)),
+            PutContent::Incomplete { .. } => unreachable!("such a content has a refusal"),
+        })
     }
 
     /// Removes a private file a little later.
@@ -160,7 +179,7 @@ impl Objects {
             let fits = |bytes: &[u8]| bytes.len() <= most && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
             let bytes = match content {
                 PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),
-                PutContent::Streamed(_) => None,
+                PutContent::Streamed(_) | PutContent::Incomplete { .. } => None,
                 PutContent::File(file) => {
                     // A damaged file goes the way of the large ones, which reports it.
                     let is_sound =
@@ -189,16 +208,26 @@ impl Objects {
         }
     }
 
-    /// Refuses a private file that another shard or node has created.
+    /// Refuses a content that is incomplete, or that another shard or node has created.
     pub(super) fn check_private(&self, batch: &Batch) -> Result<(), ChangeError> {
         let puts = (0..).zip(&batch.steps).filter(|(_, step)| matches!(step, Step::Put(_)));
         for ((step, _), content) in puts.zip(&batch.contents) {
-            if matches!(content, PutContent::File(file) if !self.owns(file)) {
-                let why = "another shard or node has created the file; put it there".to_owned();
+            if let Some(why) = self.refusal_of(content) {
                 return Err(ChangeError::Refused { ordinal: Some(step), why });
             }
         }
         Ok(())
+    }
+
+    fn refusal_of(&self, content: &PutContent) -> Option<String> {
+        let folder = match content {
+            PutContent::Bytes(_) => return None,
+            PutContent::Incomplete { why } => return Some(why.clone()),
+            PutContent::File(file) => &file.folder,
+            PutContent::Streamed(stream) => &stream.folder,
+        };
+        let is_foreign = *folder != self.replica.store.private_files.checkpoints_folder();
+        is_foreign.then(|| "another shard or node has created the file; put it there".to_owned())
     }
 
     fn owns(&self, file: &PrivateFile) -> bool {

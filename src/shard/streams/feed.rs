@@ -1,6 +1,7 @@
 //! Handle by which the shard's core steers a stream that it proposes, whichever core runs the stream.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::beside::Pass;
 use super::home::Home;
@@ -83,7 +84,7 @@ impl Feed {
     pub(crate) async fn add(&self, bytes: Vec<u8>) -> Result<Digested, ChangeError> {
         self.ask(async move |outflow| {
             outflow.begin(Some(bytes.len() as u64));
-            outflow.write(&bytes).await?;
+            outflow.write(&bytes, || ()).await?;
             outflow.end()
         })
         .await
@@ -97,9 +98,9 @@ impl Feed {
         self.here().join(parts).await
     }
 
-    /// Ends the last content, unless it has ended. The holders flush it.
-    pub(crate) async fn end(&self) -> Result<Digested, ChangeError> {
-        self.call(Outflow::end).await?
+    /// Ends the last content with these bytes, unless it has ended. The holders flush it.
+    pub(crate) async fn end_with(&self, bytes: Arc<Vec<u8>>) -> Result<Digested, ChangeError> {
+        Box::pin(self.ask(async move |outflow| outflow.end_with(&bytes).await)).await
     }
 
     /// Waits until a majority keeps all contents durably. Returns the `since` with which an entry may name them.

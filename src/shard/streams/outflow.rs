@@ -90,43 +90,60 @@ impl Outflow {
     }
 
     /// Appends to the content. Returns before the holders have written the last bytes.
-    pub(super) async fn write(&self, mut bytes: &[u8]) -> Result<(), ChangeError> {
-        let Feeding::Open(mut content) = self.feeding.replace(Feeding::Incomplete) else {
-            return Err(refused("the stream has failed, or its content has ended"));
-        };
-        let total = content.hasher.len() + (content.rest.len() + bytes.len()) as u64;
-        check_size(total)?;
-        if content.expected_bytes.is_some_and(|expected| total > expected) {
-            return Err(refused("the content is longer than told"));
-        }
-        let end =
-            if content.expected_bytes == Some(total) { total } else { total - total % LEAF_BYTES as u64 };
-        while content.hasher.len() < end {
+    ///
+    /// `taken` is called once nothing can fail or wait any more. That is before the last piece is hashed.
+    pub(super) async fn write(&self, mut bytes: &[u8], taken: impl FnOnce()) -> Result<(), ChangeError> {
+        let mut content = self.take_open(bytes.len())?;
+        while let Some(size) = content.next_piece_bytes(bytes.len()) {
             self.wait_for_room().await?;
-            // A piece ends with its chunk, whose leaves are hashed side by side.
-            let offset = content.hasher.len();
-            let size = (end.min((offset + 1).next_multiple_of(CHUNK_BYTES as u64)) - offset) as usize;
-            let (first, later) = bytes.split_at(size - content.rest.len());
-            self.push(&mut content.hasher, piece_of(&content.rest, first));
-            content.rest.clear();
-            bytes = later;
+            if content.is_last_piece(size, bytes.len()) {
+                break;
+            }
+            self.push_next(&mut content, size, &mut bytes);
         }
-        content.rest.extend_from_slice(bytes);
-        self.feeding.replace(Feeding::Open(content));
+        taken();
+        self.append_at_once(content, bytes);
         Ok(())
     }
 
-    /// Appends the writes of a mailbox to the content, until its last sender is dropped.
+    /// Appends the writes of a mailbox to the content, until its last sender is dropped. A writer gets its answer
+    /// early, and fills its next piece while this one is hashed.
     pub(super) async fn take_writes(&self, mut inbox: MailReceiver<StreamWrite>) {
         while let Some(StreamWrite { pieces, replier }) = inbox.receive().await {
-            let write = async {
-                for piece in pieces {
-                    self.write((*piece).as_ref()).await?;
+            let mut replier = Some(replier);
+            let mut answer = |result| {
+                if let Some(replier) = replier.take() {
+                    replier.answer(result);
                 }
-                Ok(())
             };
-            replier.answer(write.await);
+            let mut pieces = pieces.into_iter().peekable();
+            let mut written = Ok(());
+            while written.is_ok()
+                && let Some(piece) = pieces.next()
+            {
+                let is_last = pieces.peek().is_none();
+                let taken = || {
+                    if is_last {
+                        answer(Ok(()));
+                    }
+                };
+                written = self.write((*piece).as_ref(), taken).await;
+            }
+            answer(written);
         }
+    }
+
+    /// Ends the last content with these bytes, unless it has ended. After a time-out, the content is as it was.
+    pub(super) async fn end_with(&self, bytes: &[u8]) -> Result<Digested, ChangeError> {
+        let is_due = || !bytes.is_empty() && matches!(*self.feeding.borrow(), Feeding::Open(_));
+        if is_due() {
+            self.wait_for_room().await?;
+        }
+        // Another put of the same content may have ended it meanwhile.
+        if is_due() {
+            self.append_at_once(self.take_open(bytes.len())?, bytes);
+        }
+        self.end()
     }
 
     /// Ends the last content, unless it has ended. The holders flush it.
@@ -225,6 +242,35 @@ impl Outflow {
         TreeHasher::keeping_leaves(self.flow.home.terms().kernel)
     }
 
+    /// Takes the open content for a write of so many bytes. It counts as incomplete until it is given back.
+    fn take_open(&self, more: usize) -> Result<Box<OpenContent>, ChangeError> {
+        let Feeding::Open(content) = self.feeding.replace(Feeding::Incomplete) else {
+            return Err(refused("the stream has failed, or its content has ended"));
+        };
+        let total = content.total(more);
+        check_size(total)?;
+        if content.expected_bytes.is_some_and(|expected| total > expected) {
+            return Err(refused("the content is longer than told"));
+        }
+        Ok(content)
+    }
+
+    /// Appends without a wait for room, and gives the content back.
+    fn append_at_once(&self, mut content: Box<OpenContent>, mut bytes: &[u8]) {
+        while let Some(size) = content.next_piece_bytes(bytes.len()) {
+            self.push_next(&mut content, size, &mut bytes);
+        }
+        content.rest.extend_from_slice(bytes);
+        self.feeding.replace(Feeding::Open(content));
+    }
+
+    /// Feeds a piece of this size, which consists of the content's rest and the first of these bytes.
+    fn push_next(&self, content: &mut OpenContent, size: usize, bytes: &mut &[u8]) {
+        let first = bytes.split_off(..size - content.rest.len()).expect("the size is that of these bytes");
+        self.push(&mut content.hasher, piece_of(&content.rest, first));
+        content.rest.clear();
+    }
+
     fn push(&self, hasher: &mut TreeHasher, piece: Buffer) {
         hasher.update(piece.filled());
         self.flow.feed(|script| script.push(piece));
@@ -250,6 +296,30 @@ impl Outflow {
 
     fn timeout_with_flush_of(&self, bytes: u64) -> Nanos {
         self.timeout.plus(Nanos::from_secs(bytes / FLUSHED_BYTES_A_SECOND_MIN))
+    }
+}
+
+impl OpenContent {
+    /// Returns the length of the content with so many more bytes.
+    fn total(&self, more: usize) -> u64 {
+        self.hasher.len() + (self.rest.len() + more) as u64
+    }
+
+    /// Returns the offset up to which so many more bytes make pieces. Only the last piece may end within a leaf.
+    fn end_of_pieces(&self, more: usize) -> u64 {
+        let total = self.total(more);
+        if self.expected_bytes == Some(total) { total } else { total - total % LEAF_BYTES as u64 }
+    }
+
+    /// Returns the size of the next piece. A piece ends with its chunk, whose leaves are hashed side by side.
+    fn next_piece_bytes(&self, more: usize) -> Option<usize> {
+        let offset = self.hasher.len();
+        let end = self.end_of_pieces(more).min((offset + 1).next_multiple_of(CHUNK_BYTES as u64));
+        (offset < end).then(|| (end - offset) as usize)
+    }
+
+    fn is_last_piece(&self, size: usize, more: usize) -> bool {
+        self.hasher.len() + size as u64 == self.end_of_pieces(more)
     }
 }
 

@@ -4,8 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::{fs, mem};
 
 use super::change::ChangeError;
@@ -14,7 +14,8 @@ use super::written_sum::WrittenSum;
 use crate::base::log_target;
 use crate::uring::MailSender;
 
-/// Content of a put. Bytes, texts and a [`NewFile`] convert into it.
+/// Content of a put. Bytes, texts, a [`NewFile`] and a reference to a [`PutStream`](crate::PutStream) convert
+/// into it.
 #[derive(Debug)]
 pub struct Content(pub(crate) PutContent);
 
@@ -138,11 +139,19 @@ pub(crate) enum PutContent {
     Bytes(Vec<u8>),
     File(PrivateFile),
     Streamed(Arc<OpenStream>),
+    /// A stream that may lack bytes. Its commit is refused with this reason.
+    Incomplete {
+        why: String,
+    },
 }
 
 /// Stream that runs on a core of the node. It ends when this value is dropped.
 pub(crate) struct OpenStream {
     pub(crate) id: StreamName,
+    /// Folder of the shard's private files, which tells the shard and the node.
+    pub(crate) folder: String,
+    /// Bytes that the put appends, unless an earlier put has ended the content.
+    pub(crate) last_piece: OnceLock<Arc<Vec<u8>>>,
     /// Mailbox of the core that runs the stream.
     pub(crate) writes: MailSender<StreamWrite>,
     /// Mailbox of the shard's core, which keeps the stream for as long as this sender exists.
@@ -153,9 +162,12 @@ pub(crate) struct OpenStream {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StreamName(pub(crate) [u8; 16]);
 
+/// Bytes that a writer has given away.
+pub(crate) type Piece = Box<dyn AsRef<[u8]> + Send>;
+
 /// Next bytes of a stream.
 pub(crate) struct StreamWrite {
-    pub(crate) pieces: Vec<Box<dyn AsRef<[u8]> + Send>>,
+    pub(crate) pieces: Vec<Piece>,
     pub(crate) replier: Replier<Result<(), ChangeError>>,
 }
 
@@ -183,7 +195,7 @@ impl PutContent {
     pub(crate) fn memory_bytes(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
-            Self::File(_) | Self::Streamed(_) => 0,
+            Self::File(_) | Self::Streamed(_) | Self::Incomplete { .. } => 0,
         }
     }
 }
@@ -194,6 +206,7 @@ impl std::fmt::Debug for PutContent {
             Self::Bytes(bytes) => write!(f, "{} bytes", bytes.len()),
             Self::File(file) => write!(f, "{}", file.path().display()),
             Self::Streamed(_) => f.write_str("a stream"),
+            Self::Incomplete { .. } => f.write_str("an incomplete stream"),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use ringway::admin::config::Rates;
 use ringway::broken::{self, Broken};
-use ringway::internal::PutStream;
+use ringway::internal::PieceStream;
 use ringway::uring::Errno;
 use ringway::{Batch, ChangeError, Nanos, NodeId, Shard, ShardId};
 use support::chance::Chance;
@@ -53,9 +53,9 @@ impl Scene {
     }
 
     /// Writes a content of unknown length, in pieces of random sizes.
-    fn stream(&mut self, node: NodeId, mut content: &[u8]) -> Result<PutStream, Found> {
+    fn stream(&mut self, node: NodeId, mut content: &[u8]) -> Result<PieceStream, Found> {
         let shard = handle(&self.cluster, node);
-        let stream = self.cluster.answer_of(PutStream::begin(&shard, None))?.expect("a majority runs");
+        let stream = self.cluster.answer_of(PieceStream::begin(&shard, None))?.expect("a majority runs");
         while !content.is_empty() {
             let piece =
                 content.split_off(..content.len().min(self.chance.below(200_000))).expect("it has them");
@@ -65,7 +65,7 @@ impl Scene {
     }
 
     /// Returns a stream that the holders have confirmed, and whose entry was refused.
-    fn confirmed(&mut self, node: NodeId, content: &[u8]) -> Result<PutStream, Found> {
+    fn confirmed(&mut self, node: NodeId, content: &[u8]) -> Result<PieceStream, Found> {
         let stream = self.stream(node, content)?;
         let refused =
             self.cluster.answer_of(handle(&self.cluster, node).put("file/below", stream.content()))?;

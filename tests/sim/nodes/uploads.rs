@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringway::admin::members::PlacementChange;
 use ringway::broken::Broken;
-use ringway::internal::{Joined, PutStream, UploadRecord, Uploads};
+use ringway::internal::{Joined, PieceStream, UploadRecord, Uploads};
 use ringway::limits::CHUNK_BYTES;
 use ringway::manifest::UPLOADS_PREFIX;
 use ringway::status::GroupId;
@@ -326,11 +326,11 @@ fn slow_a_small_join_passes_many_large_ones() {
             let slow = Rule::new(Fault::Slow(secs(1))).on(OpKind::Read).path(UPLOADS_PREFIX);
             scene.cluster.sim.fault(node, slow.times(u64::MAX));
         }
-        let mut large = Vec::from_iter((0..32).map(|_| Box::pin(PutStream::join(&shard, vec![part; 40]))));
+        let mut large = Vec::from_iter((0..32).map(|_| Box::pin(PieceStream::join(&shard, vec![part; 40]))));
         assert!(large.iter_mut().all(|join| poll_call(join.as_mut()).is_none()));
         scene.cluster.go_on(millis(500))?;
         let began = scene.cluster.sim.now();
-        scene.cluster.answer_of(PutStream::join(&shard, vec![part]))?.expect("joined");
+        scene.cluster.answer_of(PieceStream::join(&shard, vec![part]))?.expect("joined");
         Ok(scene.cluster.sim.now().since(began) < secs(5))
     });
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ringway::admin::config::Rates;
 use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
-use ringway::internal::PutStream;
+use ringway::internal::PieceStream;
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
 use ringway::{Batch, ChangeError, Committed, Condition, Durability, LocateError, NewFile, Reply, Shard};
@@ -207,7 +207,7 @@ fn a_refused_batch_names_its_cause_and_leaves_no_file() {
     let refused = commit(&cluster.shard(3 - writer), new().put("b", LARGE));
     assert!(matches!(refused, Err(ChangeError::NotHolder { .. })), "{refused:?}");
     // Such a node once let all holders join the parts of an upload, and was refused only then.
-    let refused = PutStream::begin(&cluster.shard(3 - writer), None).wait();
+    let refused = PieceStream::begin(&cluster.shard(3 - writer), None).wait();
     assert!(matches!(refused, Err(ChangeError::NotHolder { .. })), "{refused:?}");
 }
 
@@ -242,7 +242,7 @@ fn slow_the_drafts_of_a_silent_node_go_and_its_put_goes_on_when_it_is_back() {
     let cluster = TestCluster::new(3);
     let shard = cluster.shard(1).within(PATIENCE);
     let bytes = vec![7; 200_000];
-    let stream = PutStream::begin(&shard, None).wait().expect("the level is high");
+    let stream = PieceStream::begin(&shard, None).wait().expect("the level is high");
     stream.write(vec![bytes.clone()]).wait().expect("all nodes run");
     until("the others have a draft", || drafts(&cluster, 2) + drafts(&cluster, 3) == 2);
     cluster.cut_off(1);

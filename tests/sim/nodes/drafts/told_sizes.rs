@@ -1,7 +1,7 @@
 //! Puts that tell a size for which holders have no room. Each piece of such a put once made the trash give way.
 
 use ringway::broken::Broken;
-use ringway::internal::PutStream;
+use ringway::internal::PieceStream;
 use ringway::{Batch, ChangeError};
 
 use super::scene::{Scene, check};
@@ -18,7 +18,7 @@ fn a_stream_that_cannot_fit_is_refused_when_it_begins_and_the_next_one_is_taken(
     scene.cluster.go_on(secs(2)).expect("the cluster is sound");
     let shard = handle(&scene.cluster, scene.writer);
     let mut begin =
-        |bytes| scene.cluster.answer_of(PutStream::begin(&shard, Some(bytes))).expect("it answers");
+        |bytes| scene.cluster.answer_of(PieceStream::begin(&shard, Some(bytes))).expect("it answers");
     let refused = begin(9 * MIB);
     assert!(matches!(&refused, Err(ChangeError::DiskFull { why }) if why.contains("9437184")), "{refused:?}");
     begin(7 * MIB).expect("it fits");

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::pin::Pin;
 
-use ringway::internal::{Joined, PutStream, UploadRecord, Uploads};
+use ringway::internal::{Joined, PieceStream, UploadRecord, Uploads};
 use ringway::{Batch, NodeId, Shard, ShardId, repeat};
 
 use crate::nodes::campaign::plan::Item;
@@ -55,7 +55,7 @@ async fn stream(
     expected_bytes: Option<u64>,
     pieces: Vec<Vec<u8>>,
 ) -> Result<Fed, Box<dyn Error>> {
-    let stream = PutStream::begin(&shard, expected_bytes).await?;
+    let stream = PieceStream::begin(&shard, expected_bytes).await?;
     for piece in pieces {
         stream.write(vec![piece]).await?;
     }
