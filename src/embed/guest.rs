@@ -2,6 +2,7 @@
 //! a baton to the next. They stop together, because a node has all of its cores or none. See
 //! kernel-notes/guest-runtimes.md.
 
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -10,6 +11,7 @@ use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Nanos;
 use crate::base::limits::GUEST_SLICE_DEFAULT;
 use crate::handles::engine::{Engine, Hosts};
+use crate::handles::serving::hand_over_at_stop;
 use crate::handles::stop_signal::{StopOnDrop, StopSignal};
 use crate::node::open::{self, Opened};
 use crate::node::root::running::Running;
@@ -75,6 +77,9 @@ pub struct GuestCore {
     mail: MailReceiver<Request>,
     slice: Nanos,
     sign: StopSignal,
+    /// Signal that the node has handed its leases over. The first core has the value that raises it.
+    handed_over: StopSignal,
+    handing_over: Option<StopOnDrop>,
     /// Comes from the previous core, once that is open.
     turn: Reply<StartOrder>,
     /// Passes the baton to the next core, which waits for it.
@@ -129,6 +134,8 @@ impl Builder {
 /// Gives each core its arguments, and passes the baton to the first one.
 fn guests(parts: &CoreParts, mailboxes: Vec<MailReceiver<Request>>) -> GuestNode {
     let sign = StopSignal::default();
+    let handed_over = StopSignal::default();
+    let mut handing_over = Some(StopOnDrop(handed_over.clone()));
     let (engine, waiting) = reply();
     let (first, mut turn) = reply();
     first.answer(Ok(StartOrder {
@@ -147,6 +154,8 @@ fn guests(parts: &CoreParts, mailboxes: Vec<MailReceiver<Request>>) -> GuestNode
             mail,
             slice: GUEST_SLICE_DEFAULT,
             sign: sign.clone(),
+            handed_over: handed_over.clone(),
+            handing_over: handing_over.take(),
             turn,
             next,
         }
@@ -198,7 +207,7 @@ impl GuestCore {
         expect(dead_code, reason = "each of the hosts is a feature")
     )]
     async fn run<H: Hosting>(self, host: &'static str) -> Result<(), GuestError> {
-        let Self { mut parts, mail, slice, sign, turn, next } = self;
+        let Self { mut parts, mail, slice, sign, handed_over, handing_over, turn, next } = self;
         // When this core ends, for whatever reason, the others stop too.
         let _leave = StopOnDrop(sign.clone());
         parts.host = host;
@@ -214,6 +223,15 @@ impl GuestCore {
         };
         let guest = Guest::new(core, usize::from(index), slice);
         let own = parts.cores[usize::from(index)].clone();
+        let handing_over = handing_over.map(|until_done| (until_done, parts.cores.to_vec(), Arc::clone(&parts.duties)));
+        // The hand-over needs all cores, so none stops before the first one is done with it.
+        let stopping = async move {
+            sign.raised().await;
+            if let Some((_until_done, cores, duties)) = handing_over {
+                hand_over_at_stop(&cores, &duties).await;
+            }
+            stop(handed_over, own).await;
+        };
         let (replier, opened) = reply();
         let handing = guest.core().spawn(Priority::Urgent, baton.hand_on(opened, next));
         // The core ends with its work. So the reason why the node cannot be opened has to be reported before that.
@@ -221,7 +239,7 @@ impl GuestCore {
             open::run(parts, mail, replier).await;
             handing.await;
         });
-        drop(guest.core().spawn(Priority::Urgent, stop(sign, own)));
+        drop(guest.core().spawn(Priority::Urgent, stopping));
         guest.drive::<H>(work).await.map_err(|error| GuestError { core: index, error })
     }
 }

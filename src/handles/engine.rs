@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use super::admin::EngineAdmin;
+use super::serving::hand_over_at_stop;
 use super::shard::Shard;
 use super::stop_signal::StopOnDrop;
 use crate::base::broken::{self, Broken};
@@ -267,6 +268,9 @@ impl Engine {
     /// that the node has stopped. The call blocks the thread until the node has stopped, as does dropping the last
     /// clone.
     ///
+    /// The node first hands its automatic leases over, so the next writer does not wait for a failover. That takes up
+    /// to some seconds if other nodes are down.
+    ///
     /// If the cores are guests, the call does not block: it only asks the node to stop. The node has stopped when the
     /// futures of its [`GuestCore`](crate::admin::guest::GuestCore)s have ended.
     pub fn shut_down(self) {
@@ -441,6 +445,7 @@ impl Shared {
             Some(Hosts::Guests(leave)) => return drop(leave),
             Some(Hosts::Threads(_)) | None => return,
         };
+        block_on(hand_over_at_stop(&self.cores, &self.duties));
         for core in self.cores.iter() {
             let (replier, waiting) = reply::<(), NoAnswer>();
             // `send` waits for space in a full mailbox: a core that is asked to stop completes its work first.

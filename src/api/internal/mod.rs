@@ -21,11 +21,11 @@ pub use crate::handles::duties::{has_own_writer, known_bucket_shards};
 pub use crate::handles::files::FileChanges;
 pub use crate::handles::join_token::{attachment_of, invite_with};
 pub use crate::handles::object::get_at_once;
-pub use crate::handles::put_stream::PutStream;
+pub use crate::handles::piece_stream::PieceStream;
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
-pub use crate::handles::serving::{fitness, hand_leads_over};
+pub use crate::handles::serving::fitness;
 pub use crate::handles::uploads::{Joined, Uploads};
 pub use crate::handles::view::append_segments;
 pub use crate::net::auth::UnstatedLinks;

@@ -350,7 +350,10 @@ fn is_settled(status: &NodeStatus) -> bool {
 impl Drop for TestCluster {
     fn drop(&mut self) {
         // A clone of an engine must not keep its node running in a removed directory.
-        self.nodes.iter_mut().filter_map(|node| node.engine.take()).for_each(Engine::shut_down);
+        for engine in self.nodes.iter_mut().filter_map(|node| node.engine.take()) {
+            engine.duties().stay_at_stop();
+            engine.shut_down();
+        }
     }
 }
 

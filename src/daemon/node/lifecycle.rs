@@ -162,6 +162,8 @@ impl Parts {
         self.running = None;
         self.jobs.iter().for_each(|job| job.signal().stop());
         // The engine stops next, which ends the calls in which jobs and requests of the admin endpoint still wait.
+        // The shutdown has handed over what should go. The lease of a watched directory stays with its engine.
+        self.engine.duties().stay_at_stop();
         self.engine.clone().shut_down();
         let hosted = self.executors.take().map_or(Ok(()), Executors::join);
         self.jobs.clear();

@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 use crate::base::log_target;
 use crate::daemon::serving;
 use crate::handles::engine::Engine;
+use crate::handles::serving::hand_over;
+use crate::node::control::duties::leave::Handed;
 use crate::s3::{Server, figures};
+use crate::uring::block_on;
 
 /// Longest wait for clients. With the rest of the shutdown, it fits the 90 s of the packaged unit and of the pods.
 const CLIENTS_TIME: Duration = Duration::from_secs(60);
@@ -18,7 +21,8 @@ pub(super) fn drain_clients(engine: &Engine, s3: Option<&Server>, has_engine: bo
     if !has_engine && s3.is_none() && !serving::is_in_a_balancer(engine) {
         return;
     }
-    serving::hand_over(engine, has_engine);
+    let leases = if has_engine { Handed::All } else { Handed::OfBuckets };
+    block_on(hand_over(engine, leases));
     let is_needed =
         || serving::is_in_a_balancer(engine) || figures::work(engine).has_long_request(began.elapsed());
     if is_needed() {
@@ -26,7 +30,7 @@ pub(super) fn drain_clients(engine: &Engine, s3: Option<&Server>, has_engine: bo
         tracing::info!(target: log_target::LIFECYCLE, "the node stops when its clients have left{remedy}");
         wait_while(began, is_needed);
         // The node may have been given a group again.
-        serving::hand_over(engine, has_engine);
+        block_on(hand_over(engine, leases));
     }
     s3.into_iter().for_each(Server::close);
     wait_while(began, || figures::work(engine).oldest_request_millis.is_some());

@@ -3,13 +3,10 @@
 //! - `judge` tells what is wrong with this node from what all nodes share.
 //! - `gate` keeps the latest answer, so that a probe never waits for a silent member.
 //! - `balancers` notes who asks, so that a stop can wait until they have turned away.
-//! - `hand_over` gives the leads and leases of a stopping node to others.
 
 mod balancers;
 mod gate;
-mod hand_over;
 mod judge;
 
 pub(crate) use gate::{begin_stop, is_in_a_balancer, is_stopping, probe, start};
-pub(crate) use hand_over::hand_over;
 pub use judge::takes_no_entries;

@@ -45,6 +45,8 @@ struct State {
     /// Nodes that never vote, and so hold every shard.
     non_voters: Vec<NodeId>,
     duty: Duty,
+    /// Whether the leases and the leads stay with this node when it stops.
+    stays_at_stop: bool,
 }
 
 #[derive(Debug, Default)]
@@ -283,6 +285,15 @@ impl DutyBoard {
     pub(crate) fn has_changes(&self, shards: &[ShardId]) -> bool {
         let mut state = self.lock();
         shards.iter().any(|shard| state.shard(*shard).changes > 0)
+    }
+
+    /// Notes that the node is to hand nothing over when it stops.
+    pub(crate) fn stay_at_stop(&self) {
+        self.lock().stays_at_stop = true;
+    }
+
+    pub(crate) fn stays_at_stop(&self) -> bool {
+        self.lock().stays_at_stop
     }
 
     /// Notes the duty of this node's engine.

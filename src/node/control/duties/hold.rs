@@ -38,7 +38,7 @@ const PATIENCE: Nanos = Nanos::from_secs(3);
 const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
 
 /// Returns the time of the next look at the leases. All tasks share it, so that an idle core wakes once for them.
-pub(super) fn next_lease_look() -> Nanos {
+pub(crate) fn next_lease_look() -> Nanos {
     Nanos((Core::current().now().0 + 1).next_multiple_of(LEASE_INTERVAL.0))
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod change;
 mod hold;
 pub(super) mod keeper;
 mod lead;
+pub(crate) mod leave;
 pub(super) mod member_report;
 pub(super) mod offers;
 pub(super) mod problems;
@@ -21,3 +22,5 @@ pub(crate) mod report;
 mod sections;
 pub(crate) mod send;
 pub(crate) mod vacancy;
+
+pub(crate) use hold::next_lease_look;
