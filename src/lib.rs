@@ -14,14 +14,15 @@
 //! |---|---|
 //! | start a node, and get a shard of it | [`Builder::start`], [`Engine::shard`] |
 //! | start a node from `node.toml`, for the commands of `ringway` | `start` (feature `server`) |
-//! | write a file | [`Shard::put`], with bytes or with a file from [`Shard::create`] |
+//! | build a storage engine from a log and files | [`Engine::journal`] |
+//! | write a file | [`Shard::put`], with bytes, a [`PutStream`] or a file from [`Shard::create`] |
 //! | delete, rename, copy or register files; change several at once, or on a condition | [`Shard::commit`] |
 //! | register a file without waiting for other nodes | [`Shard::enqueue`] |
 //! | read a file or a range of it | [`Shard::get`] |
 //! | list files | [`Shard::list`] |
 //! | read several files of one version | [`Shard::current_view`], [`Shard::view_from`] |
 //! | follow the changes | [`Shard::follow`] |
-//! | keep a write-ahead log | [`Shard::open_log`], [`Shard::follow_log`] |
+//! | keep a write-ahead log | [`Shard::open_log`], [`Log::commit`], [`Shard::follow_log`] |
 //! | replicate a growing file in the engine's own format | [`Shard::open_tail`], [`Shard::follow_tail`] |
 //! | see what is wrong | [`Engine::problems`], and the types in [`status`] |
 //! | configure and operate a cluster | [`Engine::admin`], [`Shard::admin`], and the module [`admin`] |
@@ -71,6 +72,7 @@ pub use base::ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, Shard
 #[cfg(feature = "server")]
 pub use daemon::node::{Node, start};
 pub use embed::builder::Builder;
+pub use embed::journal::{Journal, JournalFiles, JournalReader, JournalStep, JournalWriter};
 pub use embed::log::{Log, LogReader};
 pub use handles::checked_file::CheckedFile;
 pub use handles::engine::Engine;
@@ -78,6 +80,7 @@ pub use handles::follower::Follower;
 pub use handles::listing::Listed;
 pub use handles::listing::Listing;
 pub use handles::object::Object;
+pub use handles::put_stream::PutStream;
 pub use handles::repeat::{Repeatable, repeat};
 pub use handles::shard::{PinnedSegment, Segment, Shard};
 pub use handles::tail::Tail;

@@ -311,6 +311,10 @@ pub enum Broken {
     RemovalsUnbounded,
     /// A `Log` takes records after one that it has refused.
     RefusalsForgotten,
+    /// The commit of a log is applied although its writer was replaced.
+    CommitUnfenced,
+    /// A reader of a log takes its own copy for complete when it catches up.
+    LogEndUnasked,
     /// A node keeps no ballast.
     BallastUnused,
     /// A file whose flush has failed counts as durable after the next flush.

@@ -1,5 +1,5 @@
-//! Embedding API: the builder, guests, logs, checkpoints, the calls for an engine's directory and its own data, and the
-//! operations of the command line.
+//! Embedding API: the builder, guests, journals, logs, checkpoints, the calls for an engine's directory and its own
+//! data, and the operations of the command line.
 
 pub(crate) mod builder;
 pub(crate) mod checkpoint;
@@ -9,6 +9,7 @@ pub(crate) mod copy;
 pub(crate) mod directory;
 pub(crate) mod guest;
 pub(crate) mod hooks;
+pub(crate) mod journal;
 pub(crate) mod log;
 pub(crate) mod replica_data;
 pub(crate) mod token;

@@ -302,6 +302,17 @@ impl Shard {
         ask_shard(&self.core, self.id, work).of_shard(watch)
     }
 
+    /// Runs work like `ask`, as a read. Consensus and other calls go first.
+    pub(super) fn ask_read<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, LocateError> + Send + 'static,
+    ) -> Reply<T, LocateError> {
+        self.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
+            Ok(shard) => shard.clone().spawn_read(async move { replier.answer(work(&shard).await) }),
+            Err(holders) => replier.absent(holders),
+        })
+    }
+
     /// Runs work like `ask`, for any need. The work answers by itself.
     pub(crate) fn ask_with<T: Send + 'static, E: ShardFailure>(
         &self,
@@ -319,6 +330,11 @@ impl Shard {
         let id = self.id;
         let watch = self.presence.watch();
         ask(&self.core, |replier| Request::call(move |node| call(node, id, replier))).of_shard(watch)
+    }
+
+    /// Returns the mailbox of the core that runs the cluster's group.
+    pub(crate) fn first_core(&self) -> &MailSender<Request> {
+        &self.cores[0]
     }
 
     /// Sends work that has no answer, and that a closed shard does not need. Returns false if the core did not take it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
-use crate::base::ids::Nanos;
+use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::BATCH_OPERATIONS_MAX;
 use crate::handles::shard::Shard;
 use crate::node::state::request::Need;
@@ -21,9 +21,9 @@ pub(super) const ANCHOR: u64 = 0;
 
 /// Log in a shard.
 #[derive(Clone, Debug)]
-pub(super) struct Files {
-    pub(super) shard: Shard,
-    pub(super) name: String,
+pub(crate) struct Files {
+    pub(crate) shard: Shard,
+    pub(crate) name: String,
 }
 
 /// Files of a log at one index of the manifest.
@@ -34,20 +34,32 @@ pub(super) struct Listing {
     pub(super) sealed: Vec<u64>,
 }
 
+impl Listing {
+    /// Returns the sealed files that one entry removes for a trim before a number. They leave no gap.
+    pub(super) fn trimmed(&self, before: u64) -> impl Iterator<Item = u64> {
+        let end = self.first_growing(before).unwrap_or(before);
+        self.sealed.iter().copied().take_while(move |number| *number < end).take(BATCH_OPERATIONS_MAX / 10)
+    }
+
+    fn first_growing(&self, before: u64) -> Option<u64> {
+        self.growing.keys().copied().find(|number| (ANCHOR + 1..before).contains(number))
+    }
+}
+
 impl Files {
     pub(super) fn path(&self, number: u64) -> String {
         log_path(&self.name, number)
     }
 
     /// Refuses a name whose files the manifest would not take.
-    pub(super) fn check_name(&self) -> Result<(), LogError> {
+    pub(crate) fn check_name(&self) -> Result<(), LogError> {
         let path = self.path(ANCHOR);
         let parsed = SafePath::parse(&self.name).and(SafePath::parse(&path));
         parsed.map(drop).map_err(|why| LogError::Name { why: why.to_string() })
     }
 
     /// Runs work as a task of the shard's core. The work goes on if the reply is dropped.
-    pub(super) fn on_core<T: Send + 'static, F: Future<Output = Result<T, LogError>> + 'static>(
+    pub(crate) fn on_core<T: Send + 'static, F: Future<Output = Result<T, LogError>> + 'static>(
         &self,
         work: impl FnOnce(Self, shard::Shard, &Replier<Result<T, LogError>>) -> F + Send + 'static,
     ) -> Reply<T, LogError> {
@@ -73,12 +85,21 @@ impl Files {
         state.all_growing().filter_map(|file| Some((self.number(&file.path)?, file.engine_epoch))).collect()
     }
 
+    /// Returns whether an engine on a node has the log open, as far as this node knows.
+    pub(crate) fn is_written_by(&self, shard: &shard::Shard, node: NodeId) -> bool {
+        let state = shard.replica.manifest();
+        let mut own = state.all_growing().filter(|file| self.number(&file.path).is_some());
+        own.any(|file| file.writer == node && !shard.tails.is_completed(&file.path))
+    }
+
     /// Lists the files, with every change that was committed before the call.
     pub(super) async fn list(&self, shard: &shard::Shard, until: Nanos) -> Result<Listing, LogError> {
         shard.replica.committed_index(until).await.map_err(|_| gave_up(shard))?;
-        let machine = shard.group().machine();
-        let state = machine.borrow();
-        Ok(Listing { growing: self.growing(&state), sealed: self.sealed(&state) })
+        Ok(self.listing(&shard.replica.manifest()))
+    }
+
+    pub(super) fn listing(&self, state: &State) -> Listing {
+        Listing { growing: self.growing(state), sealed: self.sealed(state) }
     }
 
     /// Removes the files before a number, the oldest first, so that the log never has a gap. `writer` returns the
@@ -97,11 +118,9 @@ impl Files {
                 let epoch = listing.growing.values().copied().max().unwrap_or_default();
                 return Err(TailError::Superseded { epoch }.into());
             }
-            let growing = listing.growing.into_keys().find(|number| (ANCHOR + 1..before).contains(number));
-            let sealed = listing.sealed.into_iter().take_while(|number| *number < growing.unwrap_or(before));
             let delete = |number| Change::delete(self.path(number), LOG_TRIMMED);
-            let changes: Vec<Change> = sealed.take(BATCH_OPERATIONS_MAX / 10).map(delete).collect();
-            match growing {
+            let changes: Vec<Change> = listing.trimmed(before).map(delete).collect();
+            match listing.first_growing(before) {
                 _ if !changes.is_empty() => {
                     self.shard.batch(changes, ChangeOptions::default().within(left(until))).await?;
                 }

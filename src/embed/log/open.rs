@@ -5,18 +5,21 @@
 
 use std::collections::BTreeMap;
 
+use super::checkpoint::Checkpoint;
 use super::files::{ANCHOR, Files, left};
-use super::rotate::{check, spawn_rotation, spawn_seal};
+use super::rotate::{check, end_file, spawn_rotation, spawn_seal};
 use super::writer::Log;
 use crate::base::ids::Nanos;
 use crate::handles::shard::Shard;
 use crate::handles::tail::Tail;
 use crate::shard::growing::CheckedLog;
+use crate::shard::types::batch::Batch;
 use crate::shard::types::log::{LogError, LogOptions, LogPosition};
 use crate::shard::types::reply::Reply;
 use crate::shard::types::tail::{TailError, TailOptions};
 use crate::shard::{self};
-use crate::uring::Core;
+use crate::state::growing_rules::LOG_HEADER_BYTES;
+use crate::uring::{Core, deadline};
 
 impl Shard {
     /// Makes this node the writer of the log `name`, and creates the log if there is none. The name is a folder in the
@@ -27,15 +30,15 @@ impl Shard {
     ///
     /// ```no_run
     /// # use std::time::Duration;
-    /// # use ringway::{LogError, LogOptions, LogPosition, Shard, block_on};
+    /// # use ringway::{Batch, LogError, LogOptions, Shard, block_on};
     /// # fn write(shard: &Shard) -> Result<(), LogError> {
     /// let log = shard.open_log("wal", LogOptions::default()).wait()?;
-    /// let mut replay = log.replay(LogPosition::START);
+    /// let mut replay = log.replay(log.checkpoint());
     /// while let Some(record) = block_on(replay.next(Duration::from_secs(5)))? {
     ///     println!("{} bytes before {}", record.bytes.len(), record.position);
     /// }
     /// let position = log.append(b"a record").wait()?;
-    /// log.trim(position).wait()?;
+    /// log.commit(Batch::new().put("tables/17.sst", "its effect").covers(position)).wait()?;
     /// # Ok(())
     /// # }
     /// ```
@@ -60,14 +63,27 @@ async fn open(
     let last_epoch = tails.values().last().expect("the fence holds a file").epoch();
     let anchor = tails.remove(&ANCHOR);
     let last = tails.keys().last().copied().unwrap_or_default().max(last_sealed);
+    // No earlier writer can commit any more.
+    let checkpoint = Checkpoint::of(&files, &shard.replica.manifest())?;
+    // Records may be lost with the consent of an operator. Later ones must not get positions that count as covered.
+    let covered = checkpoint.position;
+    let last = last.max(checkpoint.id.map_or(0, |_| covered.file));
+    let mut covered_bytes = shard.replica.manifest().by_path(&files.path(covered.file)).map_or(0, |file| file.bytes);
     let mut ended = Vec::new();
     let mut present = None::<(LogPosition, Tail)>;
     for (number, tail) in tails {
         let CheckedLog { len, is_ended } = check(shard, &tail).await?;
         // The bytes may be on this node alone. A replay and a later file need them on a majority.
         tail.wait_majority(left(until)).await?;
+        if number == covered.file {
+            covered_bytes = len;
+        }
         match &present {
             None if is_ended => ended.push(tail),
+            None if number == covered.file && len < covered.offset => {
+                deadline(until, end_file(&tail)).await.map_err(|_| LogError::TimedOut)??;
+                ended.push(tail);
+            }
             None if number > last_sealed => present = Some((LogPosition::new(number, len), tail)),
             // The last writer has opened the next file, and has not ended its present one.
             Some(_) if len == 0 => {}
@@ -87,9 +103,15 @@ async fn open(
     if let Some(anchor) = anchor {
         files.shard.admin().remove_tail(anchor.path(), left(until)).await?;
     }
-    let log = Log::new(files, options, tail, end);
+    let log = Log::new(files, options, tail, end, checkpoint);
     ended.into_iter().for_each(|tail| spawn_seal(shard, tail, log.shared()));
     spawn_rotation(shard, log.shared());
+    // Readers could not begin at a checkpoint whose place is gone.
+    let is_next = checkpoint.id.is_some() && end == LogPosition::new(covered.file + 1, 0);
+    if is_next && covered_bytes < covered.offset + LOG_HEADER_BYTES as u64 {
+        let moved = log.commit(Batch::new().covers(end));
+        deadline(until, moved).await.map_err(|_| LogError::TimedOut)??;
+    }
     Ok(log)
 }
 

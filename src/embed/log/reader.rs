@@ -35,6 +35,10 @@ struct Request {
     is_reached: bool,
     /// End of a replay.
     end: Option<LogPosition>,
+    /// Position at which a catch-up ends.
+    due: Option<LogPosition>,
+    /// Whether a read ends when the position has moved to the next file.
+    tells_files: bool,
     /// Name under which the reader's lag is reported.
     reader: String,
 }
@@ -49,7 +53,7 @@ impl Shard {
 
 impl LogReader {
     pub(super) fn new(files: Files, at: LogPosition, end: Option<LogPosition>) -> Self {
-        let request = Request { at, is_reached: false, end, reader: String::new() };
+        let request = Request { at, is_reached: false, end, due: None, tells_files: false, reader: String::new() };
         Self { files, request, records: Vec::new(), taken: 0 }
     }
 
@@ -60,8 +64,36 @@ impl LogReader {
         self
     }
 
-    /// Returns the next record, and waits for it at most for this time. Returns `None` at the end of a replay, and
-    /// never to a follower. No record is lost if the future is dropped.
+    /// Lets `next` time out as soon as the position has moved to the next file, so that the caller sees each move.
+    pub(crate) fn telling_files(mut self) -> Self {
+        self.request.tells_files = true;
+        self
+    }
+
+    /// Finds out which records any writer has acknowledged before the call. [`next`](Self::next) returns `None` once
+    /// after the last of them, and then follows the log again. A state that has the records up to there is current,
+    /// so its reads are linearizable.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn read(reader: &mut ringway::LogReader, apply: impl Fn(&[u8])) -> Result<(), ringway::LogError> {
+    /// reader.catch_up(Duration::from_secs(5)).await?;
+    /// while let Some(record) = reader.next(Duration::from_secs(5)).await? {
+    ///     apply(&record.bytes);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`LogError::TimedOut`] if this node cannot find out what is current, because it reaches no majority.
+    pub async fn catch_up(&mut self, timeout: impl Into<Nanos>) -> Result<(), LogError> {
+        self.request.due = Some(self.files.end(timeout.into()).await?.position);
+        Ok(())
+    }
+
+    /// Returns the next record, and waits for it at most for this time. Returns `None` at the end of a replay or of a
+    /// [catch-up](Self::catch_up). No record is lost if the future is dropped.
     ///
     /// # Errors
     /// [`LogError::TimedOut`] if no record has come. The reader keeps its position at every error, and may ask again.
@@ -78,6 +110,7 @@ impl LogReader {
             self.taken = 0;
         }
         if self.request.is_over()? {
+            self.request.due = None;
             return Ok(None);
         }
         if self.records.is_empty() {
@@ -104,11 +137,11 @@ impl fmt::Debug for LogReader {
 }
 
 impl Request {
-    /// Returns whether a replay is at its end.
+    /// Returns whether a replay or a catch-up is at its end.
     fn is_over(&self) -> Result<bool, LogError> {
         match self.end {
             Some(end) if self.at > end => Err(LogError::Position { position: self.at }),
-            end => Ok(end == Some(self.at)),
+            end => Ok(end == Some(self.at) || self.due.is_some_and(|due| due <= self.at)),
         }
     }
 }
@@ -161,6 +194,9 @@ async fn read(
         if stop == RecordsStop::End || (is_sealed && bytes.is_empty()) {
             (request.at, is_checked) = (LogPosition::new(at.file.saturating_add(1), 0), false);
             bytes.clear();
+            if request.tells_files {
+                break;
+            }
         } else if stop == RecordsStop::Damaged || is_sealed || failure.is_some() {
             if is_checked {
                 return Err(failure.unwrap_or(match request.is_reached || at.offset == 0 {

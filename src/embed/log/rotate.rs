@@ -154,7 +154,7 @@ async fn rotate(shard: &shard::Shard, shared: &Arc<Shared>, tail: Arc<Tail>) -> 
 }
 
 /// Appends the end mark, and waits until it is durable.
-async fn end_file(tail: &Tail) -> Result<(), LogError> {
+pub(super) async fn end_file(tail: &Tail) -> Result<(), LogError> {
     loop {
         match tail.append(encode_log_end(), FOR_EVER).await {
             Err(TailError::Busy | TailError::DiskFull) => sleep(TICK).await,

@@ -8,6 +8,8 @@ use std::task::Waker;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::checkpoint::Checkpoint;
+use super::commit::Commits;
 use super::files::{ANCHOR, Files};
 use super::reader::LogReader;
 use crate::base::broken::{self, Broken};
@@ -28,7 +30,7 @@ const HOLE: &str = "an earlier append was refused, and its reply was dropped; op
 pub struct Log {
     shared: Arc<Shared>,
     /// End of the log when it was opened.
-    opened_at: LogPosition,
+    pub(crate) opened_at: LogPosition,
 }
 
 pub(super) type PositionReplier = Replier<Result<LogPosition, LogError>>;
@@ -62,6 +64,7 @@ pub(super) struct State {
     pub(super) is_dropped: bool,
     /// Sender whose drop wakes the task.
     pub(super) wake: Option<Replier<Result<(), NoAnswer>>>,
+    pub(super) commits: Commits,
 }
 
 /// Appends that are taken, and not given to a file yet.
@@ -98,7 +101,13 @@ impl Log {
     /// Largest number of bytes in a record: 4 MiB.
     pub const RECORD_BYTES_MAX: usize = WAL_RECORD_BYTES_MAX;
 
-    pub(super) fn new(files: Files, options: LogOptions, tail: Tail, end: LogPosition) -> Self {
+    pub(super) fn new(
+        files: Files,
+        options: LogOptions,
+        tail: Tail,
+        end: LogPosition,
+        checkpoint: Checkpoint,
+    ) -> Self {
         let state = State {
             tail: Ok(Arc::new(tail)),
             number: end.file,
@@ -111,6 +120,7 @@ impl Log {
             rotations: Vec::new(),
             is_dropped: false,
             wake: None,
+            commits: Commits::after(checkpoint),
         };
         Self { shared: Arc::new(Shared { files, options, state: Mutex::new(state) }), opened_at: end }
     }
@@ -197,6 +207,14 @@ impl Log {
         })
     }
 
+    /// Returns the reason why this writer takes no more appends. Returns `None` while this node knows of none.
+    #[must_use]
+    pub fn ended(&self) -> Option<LogError> {
+        let state = self.shared.lock();
+        let hole = || state.has_hole.then(|| LogError::Refused { why: HOLE.to_owned() });
+        state.epoch().err().or_else(hole)
+    }
+
     pub(super) fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared)
     }
@@ -211,6 +229,14 @@ impl Shared {
         state.rotations.push(replier);
         state.wake = None;
         Ok(begun)
+    }
+}
+
+impl State {
+    /// Returns the epoch of the present file, or the reason why the writer has ended.
+    pub(super) fn epoch(&self) -> Result<u64, LogError> {
+        let tail = self.tail.as_ref().map_err(LogError::clone)?;
+        tail.ended().map_or(Ok(tail.epoch()), |why| Err(why.into()))
     }
 }
 

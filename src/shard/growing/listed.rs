@@ -12,7 +12,7 @@ use crate::base::ids::{LogIndex, Nanos};
 use crate::shard::replica::{Encoded, FOREIGN_SESSION};
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::tail::TailError;
-use crate::state::growing_rules::{Listing, Reach, TailPlace};
+use crate::state::growing_rules::{Resumed, Listing, Reach, TailPlace, Term};
 use crate::state::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::store::segment::RelativePath;
 use crate::uring::{Core, Priority, deadline, sleep, timeout};
@@ -74,7 +74,8 @@ impl Tails {
         loop {
             let file =
                 self.entry_at(path).filter(|file| file.id == id).ok_or_else(|| self.why_ended(path))?;
-            let survey = self.survey(&file.voters.iter().map(|(node, _)| *node).collect()).await;
+            let voters = file.voters.iter().map(|(node, _)| *node).collect();
+            let survey = self.survey_until(&voters, |so_far| so_far.furthest_of(&file).is_ok()).await;
             // The voters may have ended their copies for an entry that this node has not applied.
             self.be_current(until).await?;
             let found = survey.furthest_of(&file);
@@ -98,6 +99,40 @@ impl Tails {
                 _ => return Err(found.err().unwrap_or(TailError::TimedOut { durable: 0 })),
             }
         }
+    }
+
+    /// Returns a length that includes every append that was acknowledged before the call. A majority has these bytes,
+    /// so a durable reader comes to their end.
+    ///
+    /// # Errors
+    /// Those of `catch_up`.
+    pub(crate) async fn durable_end(&self, path: &str, until: Nanos) -> Result<u64, TailError> {
+        loop {
+            let place = self.catch_up(path, until.since(Core::current().now())).await?;
+            let Some(tail) = self.get(path).filter(|_| place.offset > 0) else {
+                match place.offset {
+                    0 => return Ok(0),
+                    _ => continue,
+                }
+            };
+            // The copy may end in bytes that the next writer takes back.
+            let is_durable = || {
+                let state = tail.state.borrow();
+                let is_there = !tail.is_gone.get() && state.copy.history.resume(place) == Resumed::Here;
+                (!is_there || state.majority() >= place.offset).then_some(is_there)
+            };
+            match timeout(ANSWER, tail.changed.until(is_durable)).await {
+                Ok(true) => return Ok(place.offset),
+                _ if Core::current().now() >= until => return Err(TailError::TimedOut { durable: 0 }),
+                Ok(false) | Err(_) => {}
+            }
+        }
+    }
+
+    /// Returns whether this node's copy was last written by a completion, and not by an engine.
+    pub(crate) fn is_completed(&self, path: &str) -> bool {
+        let last = self.get(path).map(|tail| tail.state.borrow().copy.history.last().0);
+        last.is_some_and(|term| term == Term::completion(term.epoch))
     }
 
     /// Returns the entry of a path, as far as this node has applied the log.

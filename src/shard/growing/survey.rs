@@ -1,8 +1,9 @@
 //! Asks members for their growing files, and answers that question.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 
 use super::elect::no_quorum;
 use super::state::{Folder, Tails};
@@ -62,6 +63,20 @@ struct Listed {
 }
 
 impl Survey {
+    fn add(&mut self, node: NodeId, incarnation: Incarnation, list: Vec<Listed>) {
+        self.answered.insert(node, incarnation);
+        for Listed { path, reach, flags } in list {
+            let copies = self.files.entry(path).or_default();
+            copies.reach.insert(node, reach);
+            copies.is_written |= flags & IS_WRITTEN != 0;
+            copies.has_engine |= flags & HAS_ENGINE != 0;
+            copies.writers.extend((flags & WRITES != 0).then_some(node));
+            copies.is_unconfirmed |= flags & IS_UNCONFIRMED != 0;
+            copies.is_unlisted |= flags & IS_UNLISTED != 0;
+            copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
+        }
+    }
+
     /// Returns the voters that have not answered, or have lost their disks and cannot tell what they had.
     pub(super) fn unknown(&self, voters: &BTreeMap<NodeId, Incarnation>) -> BTreeSet<NodeId> {
         let unknown = voters.iter().filter(|(node, voter)| self.answered.get(node) != Some(voter));
@@ -133,21 +148,25 @@ impl Survey {
 impl Tails {
     /// Asks these nodes for their growing files. Registered files are left out: segments have rules of their own.
     pub(super) async fn survey(&self, nodes: &BTreeSet<NodeId>) -> Survey {
-        let asked = nodes.iter().map(|node| async { Some((*node, self.tails_of(*node).await?)) });
-        let mut survey = Survey { asked: nodes.clone(), ..Survey::default() };
-        for (node, (incarnation, list)) in join_all(asked).await.into_iter().flatten() {
-            survey.answered.insert(node, incarnation);
-            for Listed { path, reach, flags } in list {
-                let copies = survey.files.entry(path).or_default();
-                copies.reach.insert(node, reach);
-                copies.is_written |= flags & IS_WRITTEN != 0;
-                copies.has_engine |= flags & HAS_ENGINE != 0;
-                copies.writers.extend((flags & WRITES != 0).then_some(node));
-                copies.is_unconfirmed |= flags & IS_UNCONFIRMED != 0;
-                copies.is_unlisted |= flags & IS_UNLISTED != 0;
-                copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
+        self.survey_until(nodes, |_| false).await
+    }
+
+    /// Asks as `survey` does, and waits for no further answer once those so far are enough.
+    pub(super) async fn survey_until(
+        &self,
+        nodes: &BTreeSet<NodeId>,
+        is_enough: impl Fn(&Survey) -> bool,
+    ) -> Survey {
+        let survey = RefCell::new(Survey { asked: nodes.clone(), ..Survey::default() });
+        let ask = async |node: &NodeId| {
+            if let Some((incarnation, list)) = self.tails_of(*node).await {
+                survey.borrow_mut().add(*node, incarnation, list);
             }
-        }
+            // An error ends the other questions.
+            if is_enough(&survey.borrow()) { Err(()) } else { Ok(()) }
+        };
+        let _either = try_join_all(nodes.iter().map(ask)).await;
+        let mut survey = survey.into_inner();
         let machine = self.replica.group().machine();
         survey.files.retain(|path, _| machine.borrow().by_path(path).is_none());
         survey

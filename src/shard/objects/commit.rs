@@ -143,6 +143,7 @@ impl Objects {
         plan.date(&batch.times, now, &self.replica.manifest());
         let prepared = Prepared {
             conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),
+            writer: batch.writer,
             rules: Rules::Objects,
             compacts: batch.compacts,
             recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
@@ -207,7 +208,7 @@ impl Objects {
     }
 
     /// Returns the commit that has the token and the paths of this batch. The sources of a repeated rename are gone.
-    fn earlier_commit(&self, batch: &Batch) -> Option<Committed> {
+    pub(crate) fn earlier_commit(&self, batch: &Batch) -> Option<Committed> {
         let token = batch.token.as_ref()?;
         let state = self.replica.manifest();
         let Some(own) = batch.mark else {

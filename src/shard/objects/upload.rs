@@ -102,7 +102,7 @@ impl Objects {
     }
 
     /// Removes the private files among these contents.
-    pub(super) async fn remove_private(&self, contents: Vec<PutContent>) {
+    pub(crate) async fn remove_private(&self, contents: Vec<PutContent>) {
         for content in contents {
             if let PutContent::File(file) = content
                 && self.owns(&file)

@@ -6,6 +6,7 @@ use super::caller::{Caller, LATER_ATTEMPT};
 use super::change::{ChangeError, Durability};
 use super::condition::Condition;
 use super::content::{Content, PutContent};
+use super::log::LogPosition;
 use crate::base::ids::{Digest, UnixNanos};
 use crate::base::limits::BATCH_OPERATIONS_MAX;
 use crate::state::manifest::{CallAttempt, Refusal};
@@ -46,6 +47,10 @@ pub struct Batch {
     pub(crate) uses_reserve: bool,
     /// Durability to wait for after the commit. `None` is a majority.
     pub(crate) durability: Option<Durability>,
+    /// Position of the log up to which the files have the records. Only a log's commit takes it.
+    pub(crate) covers: Option<LogPosition>,
+    /// Epoch of the growing file whose writer commits the batch.
+    pub(crate) writer: Option<u64>,
     /// First wrong use of the builder, which the commit reports.
     mistake: Option<&'static str>,
 }
@@ -208,9 +213,41 @@ impl Batch {
         self
     }
 
+    /// Says that the files have the effects of all records up to this position, once the batch is applied. The same
+    /// entry stores the position as the checkpoint, and trims the log. A checkpoint never moves back.
+    ///
+    /// Only [`Log::commit`](crate::Log::commit) and [`JournalWriter::commit`](crate::JournalWriter::commit) take such
+    /// a batch.
+    pub fn covers(mut self, position: LogPosition) -> Self {
+        self.covers = self.covers.max(Some(position));
+        self
+    }
+
+    /// Puts a prefix before every path of the changes and the conditions.
+    pub(crate) fn below(mut self, prefix: &str) -> Self {
+        let conditions = self.conditions.iter_mut().filter_map(Condition::path_mut);
+        let paths = self.steps.iter_mut().flat_map(Step::paths_mut).flatten();
+        paths.chain(conditions).for_each(|path| path.insert_str(0, prefix));
+        self
+    }
+
+    /// Returns the changes and the conditions as a new batch, with other contents for the puts.
+    pub(crate) fn with_contents(&self, contents: Vec<PutContent>) -> Self {
+        Self {
+            steps: self.steps.clone(),
+            contents,
+            conditions: self.conditions.clone(),
+            token: self.token.clone(),
+            compacts: self.compacts,
+            uses_reserve: self.uses_reserve,
+            durability: self.durability,
+            ..Self::default()
+        }
+    }
+
     /// Returns the batch, unless the builder was used wrongly.
     pub(crate) fn checked(self) -> Result<Self, ChangeError> {
-        match self.mistake {
+        match self.mistake.or(self.covers.map(|_| "`covers` needs the commit of a log or of a journal")) {
             Some(why) => Err(ChangeError::Refused { ordinal: None, why: why.to_owned() }),
             None => Ok(self),
         }
@@ -258,7 +295,7 @@ impl FromIterator<Change> for Batch {
 }
 
 /// One step. It sees the results of the steps before it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Step {
     Put(NewSegment),
     Register(NewSegment),
@@ -288,6 +325,14 @@ impl Step {
         match self {
             Self::Copy { from, .. } | Self::Rename { from, .. } => Some(from),
             Self::Put(_) | Self::Register(_) | Self::Delete { .. } => None,
+        }
+    }
+
+    fn paths_mut(&mut self) -> [Option<&mut String>; 2] {
+        match self {
+            Self::Put(to) | Self::Register(to) => [None, Some(&mut to.path)],
+            Self::Copy { from, to, .. } | Self::Rename { from, to } => [Some(from), Some(&mut to.path)],
+            Self::Delete { path, .. } => [None, Some(path)],
         }
     }
 

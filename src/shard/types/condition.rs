@@ -56,6 +56,13 @@ impl Condition {
     pub fn not_registered(path: impl Into<String>) -> Self {
         Self::NotRegistered { path: path.into() }
     }
+
+    pub(super) fn path_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Unchanged { .. } => None,
+            Self::Segment { path, .. } | Self::Registered { path } | Self::NotRegistered { path } => Some(path),
+        }
+    }
 }
 
 impl From<Condition> for manifest::Condition {

@@ -18,7 +18,7 @@ pub struct LogOptions {
     /// Longest time for which the opening waits: for the writer lease if it is on, for a leader, and for the replicas.
     /// The default is 30 seconds.
     pub open_timeout: Nanos,
-    /// Longest time for which an append, a rotation or a trim waits. The default is 5 seconds.
+    /// Longest time for which an append, a rotation, a trim or one attempt of a commit waits. The default is 5 seconds.
     pub call_timeout: Nanos,
     /// Size at which the next file is begun. Appends go to the present file until the next one is open. The default is
     /// 64 MiB.
@@ -186,6 +186,9 @@ pub enum LogError {
         "the disk of this node is full, or no majority has room; trim the log, delete files, or add space"
     )]
     DiskFull,
+    /// The shard has refused the batch of a commit, which has changed nothing. The writer goes on.
+    #[error("{0}")]
+    Batch(#[source] Box<ChangeError>),
 }
 
 impl LogError {
@@ -195,6 +198,7 @@ impl LogError {
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::TimedOut | Self::Busy)
             || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
+            || matches!(self, Self::Batch(error) if error.is_retryable())
     }
 }
 
@@ -210,6 +214,7 @@ impl Classified for LogError {
             Self::DiskFull => ErrorKind::DiskFull,
             Self::Damaged { .. } => ErrorKind::Damaged,
             Self::Refused { .. } => ErrorKind::Other,
+            Self::Batch(error) => error.kind(),
         }
     }
 }

@@ -10,6 +10,7 @@ use super::changes::Effect;
 use super::command::{self, ArchivedBatch, Batch};
 use super::outcome::{Outcome, Refusal};
 use super::state::State;
+use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, NodeId, SegmentId};
 use crate::base::wire::{DecodeError, ValueBytes, access_value, encode_value};
 
@@ -52,7 +53,15 @@ pub enum Condition {
         /// The path.
         path: String,
     },
+    /// Some growing file has this `engine_epoch`, so no later engine has opened it. Exists from level 20 on, and
+    /// leaves the archived form of the other conditions as it is.
+    Writer {
+        /// Epoch in which the engine began to write the file.
+        epoch: u64,
+    },
 }
+
+const _: () = assert!(size_of::<ArchivedCondition>() == 32, "the size is part of the format");
 
 impl CommandV3 {
     /// Returns the bytes to propose.
@@ -144,6 +153,11 @@ impl State {
                 ArchivedCondition::NotRegistered { path } => {
                     if let Some(id) = found(path) {
                         return Err(Refusal::OtherSegment { condition, id });
+                    }
+                }
+                ArchivedCondition::Writer { epoch } => {
+                    if !self.has_engine_epoch(epoch.to_native()) && !broken::is(Broken::CommitUnfenced) {
+                        return Err(Refusal::Outdated);
                     }
                 }
             }

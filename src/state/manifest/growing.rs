@@ -241,6 +241,11 @@ impl State {
         self.growing.files.values()
     }
 
+    /// Returns whether the last engine of some growing file has begun in this epoch.
+    pub(super) fn has_engine_epoch(&self, epoch: u64) -> bool {
+        self.all_growing().any(|file| file.engine_epoch == epoch)
+    }
+
     /// Returns the voters to which the writers shall move their files. Empty while there is no file.
     #[must_use]
     pub fn aim(&self) -> &Voters {
@@ -302,18 +307,17 @@ impl State {
         if before.is_none() {
             self.check_new(&path)?;
         }
-        let growing = &mut self.growing;
-        let epoch = growing.last_epoch.max(index.0).max(above) + 1;
+        let epoch = self.growing.last_epoch.max(index.0).max(above) + 1;
         let (last, last_engine) = before.as_ref().map_or((0, 0), |file| (file.epoch, file.engine_epoch));
-        let has_file = |engine_epoch| growing.files.values().any(|file| file.engine_epoch == engine_epoch);
         let engine_epoch = match opener {
-            Opener::Engine { next_to } if next_to.is_none_or(has_file) => epoch,
+            Opener::Engine { next_to } if next_to.is_none_or(|other| self.has_engine_epoch(other)) => epoch,
             Opener::Resumed { seen, engine_epoch } if seen == last => engine_epoch,
             Opener::Completion { seen } if seen == last => last_engine,
             Opener::Engine { .. } | Opener::Resumed { .. } | Opener::Completion { .. } => {
                 return Err(Refusal::Outdated);
             }
         };
+        let growing = &mut self.growing;
         if growing.files.is_empty() {
             growing.aim.clone_from(&voters);
         }

@@ -150,6 +150,7 @@ impl BatchName {
                 }
                 Condition::Registered { path } => fields.add(path.as_bytes(), &[2]),
                 Condition::NotRegistered { path } => fields.add(path.as_bytes(), &[3]),
+                Condition::Writer { epoch } => fields.add(&[], &[4, *epoch]),
             }
         }
         for (inode, modified) in files {
@@ -213,6 +214,12 @@ impl State {
     pub(crate) fn attempt_of_token(&self, token: &str) -> Option<(LogIndex, u64)> {
         let receipt = self.receipts.get(&token_key(token))?;
         Some((receipt.index, u128::from_le_bytes(receipt.operations).try_into().ok()?))
+    }
+
+    /// Returns whether the manifest still has the receipts of all batches after an index.
+    pub(crate) fn has_receipts_after(&self, index: LogIndex) -> bool {
+        let all = &self.receipts.by_index;
+        all.len() < RECEIPTS_MAX || all.keys().next().is_some_and(|oldest| *oldest <= index)
     }
 
     /// Returns whether a batch has left a receipt.

@@ -10,7 +10,7 @@ use crate::raft::CommandFormat;
 use crate::shard::types::caller::Caller;
 use crate::shard::types::condition::Condition;
 use crate::state::manifest::{
-    Batch, BatchName, CallAttempt, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV16,
+    self, Batch, BatchName, CallAttempt, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV16,
     InlineFile, Operation, Terms,
 };
 use crate::uring::Core;
@@ -19,6 +19,8 @@ use crate::uring::Core;
 #[derive(Default)]
 pub(crate) struct Prepared {
     pub(crate) conditions: Vec<Condition>,
+    /// Epoch that the writer of some growing file must still have.
+    pub(crate) writer: Option<u64>,
     pub(crate) operations: Vec<Operation>,
     /// Small files that travel in the entry, in the order of their operations.
     pub(crate) files: Vec<InlineFile>,
@@ -63,10 +65,12 @@ impl Prepared {
         debug_assert!(self.files.is_sorted_by(|one, next| one.ordinal < next.ordinal));
         debug_assert!(self.files.last().is_none_or(|file| (file.ordinal as usize) < self.operations.len()));
         assert!(self.since.is_none() || self.rules == Rules::Objects, "only objects are made from drafts");
+        assert!(self.writer.is_none() || self.rules == Rules::Objects, "only a log's commit names a writer");
         let ProposalId { session, number, low_water } = id;
         let proposed_at = Core::current().wall();
         let batch = Batch { session, number, low_water, proposed_at, operations: take(&mut self.operations) };
-        let conditions = self.conditions.iter().cloned().map(Into::into).collect();
+        let writer = self.writer.map(|epoch| manifest::Condition::Writer { epoch });
+        let conditions = self.conditions.iter().cloned().map(Into::into).chain(writer).collect();
         let has_files = !self.files.is_empty();
         let command = CommandV7 { conditions, batch, files: take(&mut self.files) };
         let (bytes, format, command) = match (self.rules, name) {

@@ -83,6 +83,7 @@ impl Prepared {
     /// has been streamed.
     fn shared_path(&self) -> Option<&str> {
         let is_plain = self.conditions.is_empty()
+            && self.writer.is_none()
             && !self.compacts
             && !self.restores
             && matches!(self.recognition, Recognition::Results);
