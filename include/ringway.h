@@ -89,8 +89,21 @@ typedef struct RingwayEngine RingwayEngine;
 // One version of a path. No read returns the bytes of another version. Since interface 3.
 typedef struct RingwayObject RingwayObject;
 
+// File that is written in order, and that all holders receive meanwhile. No reader sees it until a batch puts it.
+// Since interface 4.
+typedef struct RingwayStream RingwayStream;
+
 // Complete version of a shard, whose files stay while the view exists.
 typedef struct RingwayView RingwayView;
+
+// Id of one version of an object. Each put gives a new one. The caller allocates this structure, so it never gets
+// more fields. Since interface 3.
+typedef struct RingwayObjectId {
+  // Log index of the put, for `ringway_view`.
+  uint64_t index;
+  // Position of the put in its log entry.
+  uint32_t ordinal;
+} RingwayObjectId;
 
 // Segment of a view. The caller allocates this structure, so it never gets more fields.
 typedef struct RingwaySegment {
@@ -111,15 +124,6 @@ typedef struct RingwaySegmentInfo {
   // Number of contents that the path has had, this one included.
   uint64_t version;
 } RingwaySegmentInfo;
-
-// Id of one version of an object. Each put gives a new one. The caller allocates this structure, so it never gets
-// more fields. Since interface 3.
-typedef struct RingwayObjectId {
-  // Log index of the put, for `ringway_view`.
-  uint64_t index;
-  // Position of the put in its log entry.
-  uint32_t ordinal;
-} RingwayObjectId;
 
 // Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 typedef struct RingwayEvent {
@@ -249,6 +253,25 @@ enum RingwayResult ringway_set_tls(const struct RingwayEngine *engine,
                                    const char *certificate,
                                    const char *key);
 
+// Stores a new, empty stream in `*stream`. `timeout_millis` limits each wait of a write in which no bytes move. Since
+// interface 4.
+enum RingwayResult ringway_stream_new(const struct RingwayEngine *engine,
+                                      uint32_t shard,
+                                      uint64_t timeout_millis,
+                                      struct RingwayStream **stream);
+
+// Appends the `length` bytes at `content`. The stream has a buffer of 1 MiB, so tiny writes are cheap. Only the put
+// makes the bytes durable. Since interface 4.
+//
+// The result is never `RINGWAY_RESULT_RETRY`. After a failed write, all further writes and puts are refused: free the
+// stream, and write the file again. A write after the first `ringway_apply` of the stream is refused too.
+enum RingwayResult ringway_stream_write(struct RingwayStream *stream,
+                                        const void *content,
+                                        size_t length);
+
+// Frees a stream. Once no batch has it either, all nodes drop the bytes that no put has used. Since interface 4.
+void ringway_stream_free(struct RingwayStream *stream);
+
 // Stores a new batch without changes in `*batch`.
 enum RingwayResult ringway_batch_new(struct RingwayBatch **batch);
 
@@ -262,6 +285,18 @@ enum RingwayResult ringway_batch_update(struct RingwayBatch *batch, const char *
 enum RingwayResult ringway_batch_delete(struct RingwayBatch *batch,
                                         const char *path,
                                         const char *reason);
+
+// Adds a put, which gives a path the content of a stream of the same node and shard. `condition` and `expected` are
+// those of `ringway_put`. The batch keeps the stream, so the caller may free it. Since interface 4.
+//
+// Such a batch may have further puts and deletions, but no registration or update. `ringway_apply` makes up to three
+// attempts, and waits for a majority at least. The batch happens at most once, however often it is applied. If the
+// durability is not reached in time, the result is `RINGWAY_RESULT_RETRY`.
+enum RingwayResult ringway_batch_put(struct RingwayBatch *batch,
+                                     const char *path,
+                                     const struct RingwayStream *stream,
+                                     int32_t condition,
+                                     const struct RingwayObjectId *expected);
 
 // Frees a batch.
 void ringway_batch_free(struct RingwayBatch *batch);

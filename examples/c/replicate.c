@@ -1,4 +1,4 @@
-/* Registers a file and reads it back. Then puts an object on a condition, and reads a range of it:
+/* Registers a file and reads it back. Then puts an object on a condition, reads a range of it, and streams a table:
  *
  *   cargo cbuild --release --features capi
  *   cc examples/c/replicate.c -lringway && ./a.out DIRECTORY
@@ -38,6 +38,24 @@ static int put_and_get(RingwayEngine *engine) {
     if (ringway_object_read(object, length - 3, end, sizeof end, &count) != RINGWAY_RESULT_OK) return failed("read");
     printf("HEAD ends with: %.*s\n", (int)count, end);
     ringway_object_free(object);
+    return 0;
+}
+
+/* The other nodes receive a large file while it is written. One batch then publishes it. */
+static int stream_table(RingwayEngine *engine) {
+    RingwayStream *table = NULL;
+    if (ringway_stream_new(engine, 0, 10000, &table) != RINGWAY_RESULT_OK) return failed("begin a table");
+    for (int row = 0; row < 100000; row++) {
+        if (ringway_stream_write(table, "a row of 20 letters\n", 20) != RINGWAY_RESULT_OK) return failed("write");
+    }
+    RingwayBatch *batch = NULL;
+    if (ringway_batch_new(&batch) != RINGWAY_RESULT_OK ||
+        ringway_batch_put(batch, "18.sst", table, RINGWAY_CONDITION_ABSENT, NULL) != RINGWAY_RESULT_OK ||
+        ringway_apply(engine, 0, batch, RINGWAY_DURABILITY_QUORUM, 10000, NULL) != RINGWAY_RESULT_OK) {
+        return failed("put a table");
+    }
+    ringway_batch_free(batch);
+    ringway_stream_free(table);
     return 0;
 }
 
@@ -98,7 +116,7 @@ int main(int count, char **arguments) {
     ringway_text_free(cursor);
     if (events == 0) return 1;
 
-    if (put_and_get(engine)) return 1;
+    if (put_and_get(engine) || stream_table(engine)) return 1;
 
     char *status = NULL;
     if (ringway_status(engine, &status) != RINGWAY_RESULT_OK) return failed("status");

@@ -18,6 +18,7 @@ mod errors;
 mod list;
 mod metadata;
 mod multipart;
+mod ordered;
 mod read;
 mod store;
 mod write;

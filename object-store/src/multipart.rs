@@ -1,4 +1,4 @@
-//! The two interfaces for uploads in parts.
+//! Uploads of `MultipartStore`, whose parts come in any order. They wait on one node until the completion.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -7,10 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{
-    Error, MultipartId, MultipartUpload, PutMode, PutMultipartOptions, PutPayload, PutResult, Result,
-    UploadPart,
-};
+use object_store::{Error, MultipartId, PutMode, PutMultipartOptions, PutPayload, PutResult, Result};
 
 use crate::RingwayStore;
 use crate::errors::{generic, of_change, refused};
@@ -24,74 +21,32 @@ type Part = Range<u64>;
 
 /// Put whose content is written in parts.
 #[derive(Debug)]
-pub struct Upload {
+struct Upload {
     put: Put,
     parts: ringway::Upload,
 }
 
 impl Upload {
-    pub async fn begin(put: Put) -> Result<Self> {
+    async fn begin(put: Put) -> Result<Self> {
         let parts = ringway::Upload::begin(&put.shard).await.map_err(|error| of_change(&put.key, error))?;
         Ok(Self { put, parts })
     }
 
-    pub fn reserve(&self, payload: &PutPayload) -> Result<Part> {
+    fn reserve(&self, payload: &PutPayload) -> Result<Part> {
         self.parts.reserve(payload.content_length() as u64).map_err(|error| of_change(self.key(), error))
     }
 
-    pub async fn write(&self, part: Part, payload: PutPayload) -> Result<()> {
+    async fn write(&self, part: Part, payload: PutPayload) -> Result<()> {
         self.parts.write(part.start, payload).await.map_err(|error| of_change(self.key(), error))
     }
 
     /// Commits the object that consists of these parts. The call can be repeated after a failure.
-    pub async fn complete(&self, parts: &[Part]) -> Result<PutResult> {
+    async fn complete(&self, parts: &[Part]) -> Result<PutResult> {
         self.put.commit(|| self.parts.content(parts)).await
     }
 
     fn key(&self) -> &Path {
         &self.put.key
-    }
-}
-
-/// Upload whose parts have the order of the calls.
-#[derive(Debug)]
-pub struct OrderedUpload {
-    key: Path,
-    /// The upload, until it is completed or aborted.
-    upload: Option<Arc<Upload>>,
-    parts: Vec<Part>,
-}
-
-impl OrderedUpload {
-    pub fn new(upload: Upload) -> Self {
-        Self { key: upload.key().clone(), upload: Some(Arc::new(upload)), parts: Vec::new() }
-    }
-
-    fn upload(&self) -> Result<Arc<Upload>> {
-        self.upload.clone().ok_or_else(|| refused(&self.key, "the upload was completed or aborted"))
-    }
-}
-
-#[async_trait]
-impl MultipartUpload for OrderedUpload {
-    fn put_part(&mut self, payload: PutPayload) -> UploadPart {
-        let reserved = self.upload().and_then(|upload| Ok((upload.reserve(&payload)?, upload)));
-        self.parts.extend(reserved.iter().map(|(part, _)| part.clone()));
-        Box::pin(async move {
-            let (part, upload) = reserved?;
-            upload.write(part, payload).await
-        })
-    }
-
-    async fn complete(&mut self) -> Result<PutResult> {
-        let done = self.upload()?.complete(&self.parts).await?;
-        self.upload = None;
-        Ok(done)
-    }
-
-    async fn abort(&mut self) -> Result<()> {
-        self.upload = None;
-        Ok(())
     }
 }
 

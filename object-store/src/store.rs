@@ -14,7 +14,8 @@ use object_store::{
 };
 use ringway::{Batch, Shard, repeat};
 
-use crate::multipart::{OpenUploads, OrderedUpload, Upload};
+use crate::multipart::OpenUploads;
+use crate::ordered::OrderedUpload;
 use crate::write::Put;
 use crate::{errors, list, read, write};
 
@@ -62,7 +63,7 @@ impl ObjectStore for RingwayStore {
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         let put = Put::new(&self.shard, key, PutMode::Overwrite, &options.attributes)?;
-        Ok(Box::new(OrderedUpload::new(Upload::begin(put).await?)))
+        Ok(Box::new(OrderedUpload::new(put)))
     }
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {

@@ -20,6 +20,7 @@ mod object;
 mod open;
 mod pointers;
 mod read;
+mod stream;
 mod tls;
 mod version;
 
@@ -34,6 +35,7 @@ pub use events::*;
 pub use object::*;
 pub use open::*;
 pub use read::*;
+pub use stream::*;
 pub use tls::*;
 pub use version::*;
 

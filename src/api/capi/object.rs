@@ -82,7 +82,7 @@ pub unsafe extern "C" fn ringway_put(
     })
 }
 
-fn condition_of(
+pub(super) fn condition_of(
     path: &str,
     number: i32,
     expected: *const RingwayObjectId,

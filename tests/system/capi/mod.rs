@@ -10,4 +10,5 @@
 
 mod calls;
 mod programs;
+mod streams;
 mod tls;
