@@ -3,15 +3,14 @@
 use std::fs::File;
 use std::iter::successors;
 use std::ops::{Bound, Range, RangeBounds};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 
+use super::checked_blocks::CheckedBlocks;
 use super::checked_file::CheckedFile;
 use super::repeat::with_room;
 use super::shard::{PinnedSegment, Segment, Shard};
-use crate::base::digest::VerifiedChunks;
 use crate::base::ids::LogIndex;
 use crate::node::calls::bytes::{PIECE_BYTES, RangeRead, reading_core};
 use crate::node::calls::find::Located;
@@ -187,13 +186,19 @@ impl Object {
         Reply::of(async move { Ok(opened.await?.file) })
     }
 
-    /// Opens the file like [`open`](Self::open), for reads that compare every byte with a digest.
+    /// Opens the file like [`open`](Self::open), for verified reads on the caller's thread.
     pub fn open_checked(&self) -> Reply<CheckedFile, LocateError> {
         let object = self.clone();
         Reply::of(async move {
             let segment = object.open_segment().await?;
-            let (chunks, stored_leaves) = object.digests().await?;
-            Ok(CheckedFile::new(segment, chunks, stored_leaves, object.shard))
+            let blocks = object.digests().await?;
+            Ok(CheckedFile::new(
+                segment,
+                object.got.info.clone(),
+                object.got.version.clone(),
+                blocks,
+                object.shard,
+            ))
         })
     }
 
@@ -247,37 +252,25 @@ impl Object {
         self.shard.open_located(move || {
             let got = Arc::clone(&object.got);
             let within = object.shard.timeout;
-            object.ask(async move |shard| {
+            object.shard.ask_read(async move |shard| {
                 let file =
                     shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
-                let info = &got.info;
-                let places = file.places.iter().map(Into::into).collect();
-                let path = info.path.clone();
-                let identity = Some(file.identity);
-                Ok(Located { id: info.id, path, bytes: info.bytes, places, identity })
+                Ok(Located::of_version(&got.info, &file))
             })
         })
     }
 
-    /// Returns the chunk list, and the path at which the digests of the leaves are stored.
-    fn digests(&self) -> Reply<(VerifiedChunks, PathBuf), LocateError> {
+    /// Returns the digests with which a file of the version is verified.
+    fn digests(&self) -> Reply<CheckedBlocks, LocateError> {
         let got = Arc::clone(&self.got);
         let within = self.shard.timeout;
-        self.ask(async move |shard| {
+        self.shard.ask_read(async move |shard| {
             let file = shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
             let list = shard.readers.object_chunks(&got.version, &file).await.map_err(unread)?;
-            Ok((list, shard.store().digests.path_of_leaves(got.info.id, got.info.root).into()))
-        })
-    }
-
-    /// Runs work as a read of the shard.
-    fn ask<T: Send + 'static>(
-        &self,
-        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, LocateError> + Send + 'static,
-    ) -> Reply<T, LocateError> {
-        self.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
-            Ok(shard) => shard.clone().spawn_read(async move { replier.answer(work(&shard).await) }),
-            Err(holders) => replier.absent(holders),
+            Ok(CheckedBlocks::new(
+                list,
+                shard.store().digests.path_of_leaves(got.info.id, got.info.root).into(),
+            ))
         })
     }
 }

@@ -64,7 +64,7 @@ fn open_at_any_depth(path: &Path, flags: OFlags) -> io::Result<File> {
     Ok(open(&above, &part, flags | OFlags::RDONLY)?.into())
 }
 
-fn identity_of(facts: &Metadata) -> Identity {
+pub(super) fn identity_of(facts: &Metadata) -> Identity {
     let device = facts.dev();
     let nanos = i128::from(facts.mtime()) * 1_000_000_000 + i128::from(facts.mtime_nsec());
     Identity {

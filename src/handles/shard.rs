@@ -181,6 +181,11 @@ impl Shard {
             loop {
                 left -= 1;
                 let located = locate().await?;
+                // The simulator's disks have no descriptors. Its engines use the facts of a file, and not its bytes.
+                #[cfg(feature = "sim")]
+                if shard.duties.is_simulated() {
+                    return Ok(Segment::new(located, File::open("/dev/null").expect("every Linux has it")));
+                }
                 match open_verified(&located) {
                     Ok(file) => return Ok(Segment::new(located, file)),
                     Err(why) if left == 0 => return Err(LocateError::File { why }),

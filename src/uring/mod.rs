@@ -65,7 +65,7 @@ pub use file::{DESCRIPTORS, Dir, Extent, File};
 pub use guest::Glommio;
 #[cfg(feature = "tokio-uring")]
 pub use guest::Tokio;
-pub use guest::{Guest, Hosting};
+pub use guest::{Guest, Hosting, runs_core};
 pub use handle::Handle;
 pub use host::{CoreThread, HostError, block_on, run, spawn_core};
 pub use join::join_in_groups;

@@ -114,3 +114,20 @@ fn a_chunk_is_received_verified_written_and_sent_without_an_allocation() {
     // An allocation for each chunk gives 1. Timers and queues that grow with the machine's timing gave up to 0.18.
     assert!(target < 0.5 && source < 0.5, "target {target:.2}, source {source:.2}");
 }
+
+#[test]
+fn a_repeated_read_of_a_checked_file_allocates_nothing() {
+    let cluster = ringway::testing::TestCluster::new(1);
+    let shard = cluster.shard(1);
+    shard.put("table", vec![7; 2 * CHUNK_BYTES]).wait().expect("put");
+    let file = shard.get("table").wait().expect("listed").open_checked().wait().expect("it opens");
+    let allocations = || {
+        let before = count();
+        for offset in [0, 4096, 65_000, CHUNK_BYTES as u64 - 1] {
+            assert_eq!(file.clone().read_at(&mut [0; 4096], offset).expect("sound"), 4096);
+        }
+        count() - before
+    };
+    assert!(allocations() > 0, "a first read allocates the checksums");
+    assert_eq!(allocations(), 0);
+}

@@ -15,7 +15,7 @@ use crate::shard::types::tail::{GrowingEnd, TailError};
 use crate::shard::{HeldVersion, Shard, VersionPage};
 use crate::state::manifest::Entry;
 use crate::store::blocking::segment_chunks::SegmentChunks;
-use crate::store::segment::Identity;
+use crate::store::segment::{Identity, VersionFile};
 use crate::uring::Core;
 
 /// Time after which a caller should ask again for a segment that is not here yet.
@@ -31,6 +31,20 @@ pub(crate) struct Located {
     pub(crate) places: Vec<PathBuf>,
     /// Identity of the file when it was verified. `None` if only Ringway writes to the file's folder.
     pub(crate) identity: Option<Identity>,
+}
+
+impl Located {
+    /// Returns the location of a version's open file.
+    pub(crate) fn of_version(info: &SegmentInfo, file: &VersionFile) -> Self {
+        let places = file.places.iter().map(Into::into).collect();
+        Self {
+            id: info.id,
+            path: info.path.clone(),
+            bytes: info.bytes,
+            places,
+            identity: Some(file.identity),
+        }
+    }
 }
 
 /// Version that a new view is to have.

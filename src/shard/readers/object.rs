@@ -23,7 +23,7 @@ const PEER_TIME_FIRST: Nanos = Nanos::from_secs(1);
 const PAUSE: Nanos = Nanos::from_millis(100);
 
 /// Version of a segment that a reader has chosen.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ObjectVersion {
     want: Want,
     origin: NodeId,
@@ -127,6 +127,27 @@ impl Readers {
                 self.replication.hurry(version.want.id);
             }
             self.pause(version, error, was_held, until, false).await?;
+        }
+    }
+
+    /// Has a file checked in which a reader has found damage, waits until another file has the version, and opens that.
+    pub(crate) async fn bring_repaired(
+        &self,
+        version: &ObjectVersion,
+        damaged: Option<Identity>,
+        until: Nanos,
+    ) -> Result<VersionFile, Unread> {
+        let mut is_reported = false;
+        loop {
+            let file = self.bring_object(version, until).await?;
+            if Some(file.identity) != damaged {
+                return Ok(file);
+            }
+            drop(file);
+            if !std::mem::replace(&mut is_reported, true) {
+                self.health.suspect(version.want.id);
+            }
+            self.pause(version, ReadError::NotHeld, true, until, false).await?;
         }
     }
 

@@ -4,6 +4,7 @@
 //! The ring stays on the thread that created it. Dropping the task at any point shuts the core down. See
 //! kernel-notes/guest-runtimes.md.
 
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -15,6 +16,11 @@ use crate::uring::core::{Core, Turn};
 use crate::uring::host::AbortOnPanic;
 use crate::uring::ring::SignalReads;
 use crate::uring::task::Task;
+
+thread_local! {
+    /// Number of guests on this thread.
+    static GUESTS: Cell<usize> = const { Cell::new(0) };
+}
 
 /// Interface of an executor that hosts a core: it waits for the core's signal and lets its other tasks run.
 pub trait Hosting: Sized {
@@ -64,6 +70,7 @@ impl Guest {
     /// Creates a guest of this thread. The core has had no turn yet.
     #[must_use]
     pub fn new(core: Core, core_index: usize, slice: Nanos) -> Self {
+        GUESTS.set(GUESTS.get() + 1);
         Self { core, core_index, slice }
     }
 
@@ -126,7 +133,15 @@ impl Drop for Guest {
         // If the host is panicking already, the panic is the host's own. A second one would end the process anyway.
         let _abort = (!panicking()).then(|| AbortOnPanic(self.core_index));
         self.core.shut_down();
+        GUESTS.set(GUESTS.get() - 1);
     }
+}
+
+/// Returns whether this thread runs a core, now or between the tasks of its host. Such a thread must not wait for a
+/// core's answer.
+#[must_use]
+pub fn runs_core() -> bool {
+    GUESTS.get() > 0 || Core::try_current().is_some()
 }
 
 /// Awaits `wait`. Returns whether it was pending, so that other tasks could run.

@@ -11,4 +11,4 @@ mod tokio;
 pub use self::glommio::Glommio;
 #[cfg(feature = "tokio-uring")]
 pub use self::tokio::Tokio;
-pub use drive::{Guest, Hosting};
+pub use drive::{Guest, Hosting, runs_core};

@@ -103,8 +103,9 @@ fn a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() 
 
     flip_bit(&replica.directory().join("a"), 5 + CHUNK as u64);
     let mut checked = replica.get("a").wait().expect("listed").open_checked().wait().expect("it opens");
-    let error = checked.read_to_end(&mut Vec::new()).expect_err("a bit is flipped");
-    assert_eq!(error.to_string(), "a: chunk 1 is damaged: its digest differs");
+    found.clear();
+    checked.read_to_end(&mut found).expect("the other node has the bytes");
+    assert!(found == whole);
     until("the node has repaired it", || {
         fs::read(replica.directory().join("a")).is_ok_and(|now| now == whole)
     });

@@ -81,6 +81,7 @@ fn handles_and_replies_go_from_thread_to_thread() {
     fn shared<T: Send + Sync + Clone + 'static>() {}
     shared::<Engine>();
     shared::<Shard>();
+    shared::<ringway::CheckedFile>();
     sent::<Builder>();
     sent::<GuestCore>();
     sent::<Segment>();
@@ -94,6 +95,7 @@ fn handles_and_replies_cross_catch_unwind() {
     unwind_safe::<Engine>();
     unwind_safe::<Shard>();
     unwind_safe::<Object>();
+    unwind_safe::<ringway::CheckedFile>();
     unwind_safe::<Upload>();
     unwind_safe::<Log>();
     unwind_safe::<Reply<u64, ChangeError>>();
