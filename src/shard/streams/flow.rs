@@ -32,6 +32,8 @@ pub(super) struct Flow {
     pub(super) tally: RefCell<Tally>,
     /// Number of the holders' answers.
     pub(super) answers: Cell<u64>,
+    /// Whether a wait for the holders has failed since the last put began.
+    pub(super) has_failed: Cell<bool>,
     /// Notifies the lanes of a change of the script.
     pub(super) fed: Notify,
     /// Notifies the handle of a change of the tally.
@@ -61,6 +63,7 @@ impl Flow {
             script: RefCell::default(),
             tally: RefCell::default(),
             answers: Cell::default(),
+            has_failed: Cell::default(),
             fed: Notify::default(),
             answered: Notify::default(),
             own: Own::default(),

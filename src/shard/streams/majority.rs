@@ -56,6 +56,7 @@ pub(super) async fn wait_for(
             moved_at = Core::current().now();
         }
         if flow.tally.borrow().is_hopeless() || Core::current().now() >= moved_at.plus(timeout) {
+            flow.has_failed.set(true);
             return Err(Box::pin(failure(flow)).await);
         }
         is_first = false;
@@ -68,6 +69,7 @@ pub(super) async fn wait_for(
             }
         }
     }
+    flow.tally.borrow_mut().forget_mended_failures();
     Ok(())
 }
 

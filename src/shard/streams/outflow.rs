@@ -135,6 +135,11 @@ impl Outflow {
 
     /// Ends the last content with these bytes, unless it has ended. After a time-out, the content is as it was.
     pub(super) async fn end_with(&self, bytes: &[u8]) -> Result<Digested, ChangeError> {
+        if self.flow.has_failed.get() {
+            Box::pin(self.check_own_draft()).await?;
+            self.flow.has_failed.set(false);
+            self.flow.tally.borrow_mut().readmit_peers(self.flow.home.terms().node);
+        }
         let is_due = || !bytes.is_empty() && matches!(*self.feeding.borrow(), Feeding::Open(_));
         if is_due() {
             self.wait_for_room().await?;
@@ -240,6 +245,32 @@ impl Outflow {
         self.contents.update(|count| count + 1);
         self.flow.feed(|script| script.begin(Step::Begin { expected_bytes }));
         TreeHasher::keeping_leaves(self.flow.home.terms().kernel)
+    }
+
+    /// Fails if new lanes are needed, and the own draft cannot feed them. No further put could succeed then.
+    async fn check_own_draft(&self) -> Result<(), ChangeError> {
+        let flow = &self.flow;
+        if flow.tally.borrow().is_majority_running() || flow.script.borrow().first_in_memory() == 0 {
+            return Ok(());
+        }
+        let lost = || ChangeError::Disk {
+            why: "no sound copy of the stream's bytes is left; send the whole object again".to_owned(),
+        };
+        let draft = flow.own.sink.draft(0).ok_or_else(lost)?;
+        // Peers refuse a damaged content at its end. Any other failure is not worth a pass over the draft.
+        let written = flow.tally.borrow().lane(flow.home.terms().node).written;
+        let is_refused = flow.tally.borrow().is_hopeless();
+        let Some(content) = flow.script.borrow().last_end().filter(|end| is_refused && end.bytes == written)
+        else {
+            return Ok(());
+        };
+        let mut hasher = TreeHasher::keeping_leaves(flow.home.terms().kernel);
+        for offset in (0..content.bytes).step_by(CHUNK_BYTES) {
+            let size = (content.bytes - offset).min(CHUNK_BYTES as u64) as usize;
+            hasher.update(draft.read(offset, size).await?.filled());
+            yield_now().await;
+        }
+        if hasher.finish_list().root() == content.root { Ok(()) } else { Err(lost()) }
     }
 
     /// Takes the open content for a write of so many bytes. It counts as incomplete until it is given back.

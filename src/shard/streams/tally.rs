@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, NodeId};
 
-/// Lanes to one peer that may fail after the peer has answered. Each one sends all bytes again.
+/// Lanes in a row to one peer that may fail after the peer has answered. Each one sends all bytes again.
 const FAILURES_MAX: u32 = 3;
 
 /// Lanes of one stream.
@@ -54,6 +54,22 @@ impl Tally {
         let failures = lane.failures + u32::from(lane.has_answered);
         let phase = if phase == Phase::Idle && failures >= FAILURES_MAX { Phase::Failed } else { phase };
         *lane = Lane { phase, failures, ..Lane::default() };
+    }
+
+    /// Forgets the failures of the peers that have caught up with the majority.
+    pub(super) fn forget_mended_failures(&mut self) {
+        if self.lanes.values().any(|lane| lane.failures > 0) {
+            let position = self.written_by_majority().max(1);
+            self.lanes
+                .values_mut()
+                .filter(|lane| lane.written >= position)
+                .for_each(|lane| lane.failures = 0);
+        }
+    }
+
+    /// Lets new lanes begin to the peers that were given up.
+    pub(super) fn readmit_peers(&mut self, own: NodeId) {
+        self.lanes.retain(|node, lane| *node == own || lane.phase == Phase::Running);
     }
 
     pub(super) fn lane(&self, node: NodeId) -> Lane {

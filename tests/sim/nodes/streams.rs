@@ -1,5 +1,7 @@
 //! Streams of puts: their pace beside slow, full and failing holders, and what their proposer may conclude.
 
+mod buffered;
+
 use ringway::admin::config::Rates;
 use ringway::broken::{self, Broken};
 use ringway::internal::PieceStream;
