@@ -183,9 +183,9 @@ impl Shared {
         let version = self.version.clone();
         let info = self.info.clone();
         let within = self.shard.timeout;
-        self.shard.ask(async move |shard| {
+        self.shard.ask_read(async move |shard| {
             let file = shard.readers.bring_repaired(&version, damaged, from_now(within)).await;
-            Ok(Located::of_version(&info, &file.map_err(unread)?))
+            Ok(Located::of_version(&info, &file.map_err(unread(&version))?))
         })
     }
 
@@ -200,7 +200,7 @@ impl Shared {
                 .readers
                 .read_object(&version, range, &mut bytes, within, &|| false)
                 .await
-                .map_err(unread)?;
+                .map_err(unread(&version))?;
             Ok(bytes)
         })
     }

@@ -33,6 +33,7 @@ use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::facts::EngineFacts;
+use crate::node::state::read_queues::ReadQueues;
 use crate::node::state::request::{Request, ask, ask_control, ask_core, read_control, read_core};
 use crate::node::status_gather::StatusAggregator;
 use crate::node::status_report;
@@ -56,6 +57,7 @@ struct Shared {
     identity: identity::Identity,
     address: std::net::SocketAddr,
     cores: Arc<[MailSender<Request>]>,
+    reads: ReadQueues,
     duties: Arc<DutyBoard>,
     facts: Arc<EngineFacts>,
     /// Secret of the cluster, and the previous one during a change, for nodes that join.
@@ -89,6 +91,7 @@ impl Engine {
             address: first.address.unwrap_or(parts.config.listen),
             config: parts.config,
             cores: parts.cores.into(),
+            reads: parts.reads,
             duties: parts.duties,
             facts: parts.engine_facts,
             secrets: Mutex::new(secrets_of(&parts.secrets)),
@@ -161,6 +164,7 @@ impl Engine {
             id,
             core: self.core_of(id.group()).clone(),
             cores: Arc::clone(&self.0.cores),
+            reads: self.0.reads.clone(),
             core_index: self.0.config.core_of(id.group()).into(),
             segments,
             duties,

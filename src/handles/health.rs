@@ -9,7 +9,7 @@ use super::shard::{Segment, Shard};
 use crate::base::ids::{Nanos, SegmentId};
 use crate::node::calls::find::{Located, locate};
 use crate::node::calls::health::{bring, figures, scrub};
-use crate::node::state::request::from_now;
+use crate::node::state::request::{Need, from_now};
 use crate::shard::types::absence::MissingFiles;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::health::{ScrubReport, ShardHealth};
@@ -96,7 +96,7 @@ impl Shard {
 
     /// Makes the node look at a file that could not be opened, so that it is repaired.
     pub(crate) fn look_again(&self, id: SegmentId) -> Reply<(), LocateError> {
-        self.ask(async move |shard| {
+        self.look_up(Need::Read, async move |shard| {
             shard.health.look_again(id).await;
             Ok(())
         })

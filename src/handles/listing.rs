@@ -7,11 +7,11 @@ use std::{mem, vec};
 
 use futures_util::stream::{self, Stream, TryStreamExt};
 
-use super::repeat::with_room;
 use super::shard::Shard;
 use crate::base::ids::LogIndex;
 use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::node::calls::read::{Page, PageRequest, Scope, listed_at, page, successor};
+use crate::node::state::request::Need;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::reply::Reply;
@@ -140,12 +140,7 @@ impl Listing {
         let listing = self.listing.clone();
         Reply::of(async move {
             let listing = listing.ok_or(LocateError::Gone)?;
-            let ask = || {
-                let listing = Arc::clone(&listing);
-                let paths = paths.clone();
-                handle.ask(async move |shard| listed_at(shard, &listing, &paths))
-            };
-            with_room(&handle, ask).await
+            handle.look_up(Need::Read, async move |shard| listed_at(shard, &listing, &paths)).await
         })
     }
 
@@ -153,14 +148,7 @@ impl Listing {
         if self.from > request.from {
             (request.from, request.count) = (self.from.clone(), PAGE_ENTRIES_FIRST);
         }
-        let handle = self.shard.clone();
-        Reply::of(async move {
-            let ask = || {
-                let request = request.clone();
-                handle.ask(async move |shard| page(shard, request).await)
-            };
-            with_room(&handle, ask).await
-        })
+        self.shard.look_up(Need::Read, async move |shard| page(shard, request).await)
     }
 }
 

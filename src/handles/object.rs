@@ -9,14 +9,13 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 
 use super::checked_blocks::CheckedBlocks;
 use super::checked_file::CheckedFile;
-use super::repeat::with_room;
 use super::shard::{PinnedSegment, Segment, Shard};
 use crate::base::ids::LogIndex;
 use crate::node::calls::bytes::{PIECE_BYTES, RangeRead, reading_core};
 use crate::node::calls::find::Located;
 use crate::node::calls::health::bring;
 use crate::node::calls::read::{Extras, Got, Scope, enter, get, unread};
-use crate::node::state::request::{Need, Request, ask, from_now};
+use crate::node::state::request::{Need, from_now};
 use crate::shard;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::lookup::{SegmentInfo, SegmentRef};
@@ -70,7 +69,7 @@ impl Shard {
     #[doc(hidden)]
     pub fn become_current(&self) -> Reply<LogIndex, LocateError> {
         let scope = self.scope();
-        self.ask(async move |shard| enter(shard, &scope).await)
+        self.look_up(Need::Read, async move |shard| enter(shard, &scope).await)
     }
 
     pub(super) fn scope(&self) -> Scope {
@@ -79,10 +78,8 @@ impl Shard {
 
     pub(super) fn get_in(&self, scope: Scope, which: SegmentRef) -> Reply<Object, LocateError> {
         let handle = self.clone();
-        self.ask_with(Need::Pin, async move |shard, replier| {
-            let got =
-                async { handle.get_at(shard, &scope, enter(shard, &scope).await?, &which, false).await };
-            replier.answer(got.await);
+        self.look_up(Need::Pin, async move |shard| {
+            handle.get_at(shard, &scope, enter(shard, &scope).await?, &which, false).await
         })
     }
 
@@ -110,16 +107,13 @@ pub fn get_at_once(
 ) -> Reply<Option<Object>, LocateError> {
     let handle = shard.clone();
     let which = SegmentRef::from(path);
-    shard.ask_with(Need::Pin, async move |shard, replier| {
-        let got = async {
-            let scope = handle.scope();
-            let index = enter(shard, &scope).await?;
-            if required.is_some_and(|path| shard.replica.manifest().by_path(&path).is_none()) {
-                return Ok(None);
-            }
-            handle.get_at(shard, &scope, index, &which, brings_content).await.map(Some)
-        };
-        replier.answer(got.await);
+    shard.look_up(Need::Pin, async move |shard| {
+        let scope = handle.scope();
+        let index = enter(shard, &scope).await?;
+        if required.is_some_and(|path| shard.replica.manifest().by_path(&path).is_none()) {
+            return Ok(None);
+        }
+        handle.get_at(shard, &scope, index, &which, brings_content).await.map(Some)
     })
 }
 
@@ -132,7 +126,8 @@ impl Object {
 
     /// Returns a range of the bytes, without the part that lies beyond the end. Dropping the reply ends the read.
     ///
-    /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet.
+    /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet. If the node
+    /// is busy, reads wait in the order of their calls.
     ///
     /// Every leaf of 64 KiB that the range touches is verified, and the first read of a chunk verifies its whole MiB.
     /// Damaged bytes come from another node, and the file is repaired. The leaves of short ranges stay in a cache.
@@ -143,8 +138,8 @@ impl Object {
         self.read_within(clamp(&range, self.info().bytes))
     }
 
-    /// Returns a range as [`read`](Self::read) does, as a stream of pieces of up to 2 MiB. The stream reads ahead,
-    /// waits while the node is busy, and ends after an error.
+    /// Returns a range as [`read`](Self::read) does, as a stream of pieces of up to 2 MiB. The stream reads ahead, and
+    /// ends after an error.
     ///
     /// The reply has the first piece already. So a caller that gets `Gone` can still turn to the current version.
     ///
@@ -159,10 +154,7 @@ impl Object {
         // Pieces end with chunks, so that no chunk is verified twice.
         let piece = move |start: u64| start..range.end.min((start + 1).next_multiple_of(PIECE_BYTES));
         let ranges = successors(Some(piece(range.start)), move |last| Some(piece(last.end)));
-        let read = move |range: Range<u64>| {
-            let object = object.clone();
-            Reply::of(async move { with_room(&object.shard, || object.read_within(range.clone())).await })
-        };
+        let read = move |range| object.read_within(range);
         let pieces =
             stream::iter(ranges.take_while(|range| !range.is_empty())).map(read).buffered(PIECES_AHEAD);
         let mut pieces: BoxStream<'static, _> =
@@ -209,7 +201,7 @@ impl Object {
     /// `NotHere` if the file has not come within the shard's time-out. `Gone` if the path has lost this version.
     pub fn pin(&self) -> Reply<PinnedSegment, LocateError> {
         let Self { shard: handle, got } = self.clone();
-        self.shard.ask_with(Need::Pin, async move |shard, replier| {
+        self.shard.look_up(Need::Pin, async move |shard| {
             let mut located = Err(LocateError::Gone);
             if shard.readers.lists(&got.version) {
                 let brought = bring(shard, &got.info.id.into(), handle.timeout).await;
@@ -217,10 +209,7 @@ impl Object {
                     located = brought;
                 }
             }
-            replier
-                .answer(located.map(|at| {
-                    PinnedSegment::new(at, handle.directory(), shard.replication.pin(got.info.id))
-                }));
+            located.map(|at| PinnedSegment::new(at, handle.directory(), shard.replication.pin(got.info.id)))
         })
     }
 
@@ -233,18 +222,17 @@ impl Object {
         let shard = &self.shard;
         let core = reading_core(&self.info().root, range.start, shard.core_index, shard.cores.len());
         let place = self.got.place().filter(|_| core != shard.core_index && !range.is_empty());
-        let mailbox = if place.is_some() { &shard.cores[core] } else { &shard.core };
-        let watch = shard.presence.watch();
-        let asked = ask(mailbox, |replier| {
-            let got = Arc::clone(&self.got);
-            let read =
-                RangeRead { shard: shard.id, got, range, out: Vec::new(), within: shard.timeout, replier };
-            Request::call(|node| match place {
-                Some(place) => read.help(node, place),
-                None => read.run(node),
-            })
-        });
-        asked.of_shard(watch)
+        let core = if place.is_some() { core } else { shard.core_index };
+        let got = Arc::clone(&self.got);
+        let id = shard.id;
+        let within = shard.timeout;
+        shard.in_turn(core, move |node, turn, replier| {
+            let read = RangeRead { shard: id, got, range, out: Vec::new(), within, replier };
+            match place {
+                Some(place) => read.help(node, turn, place),
+                None => read.run(node, turn),
+            }
+        })
     }
 
     fn open_segment(&self) -> Reply<Segment, LocateError> {
@@ -253,8 +241,11 @@ impl Object {
             let got = Arc::clone(&object.got);
             let within = object.shard.timeout;
             object.shard.ask_read(async move |shard| {
-                let file =
-                    shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
+                let file = shard
+                    .readers
+                    .bring_object(&got.version, from_now(within))
+                    .await
+                    .map_err(unread(&got.version))?;
                 Ok(Located::of_version(&got.info, &file))
             })
         })
@@ -265,8 +256,13 @@ impl Object {
         let got = Arc::clone(&self.got);
         let within = self.shard.timeout;
         self.shard.ask_read(async move |shard| {
-            let file = shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
-            let list = shard.readers.object_chunks(&got.version, &file).await.map_err(unread)?;
+            let file = shard
+                .readers
+                .bring_object(&got.version, from_now(within))
+                .await
+                .map_err(unread(&got.version))?;
+            let list =
+                shard.readers.object_chunks(&got.version, &file).await.map_err(unread(&got.version))?;
             Ok(CheckedBlocks::new(
                 list,
                 shard.store().digests.path_of_leaves(got.info.id, got.info.root).into(),

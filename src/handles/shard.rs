@@ -12,10 +12,14 @@ use super::open_verified::open_verified;
 use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::base::limits::OPEN_ATTEMPTS_MAX;
 use crate::node::calls::events::answer_events;
-use crate::node::calls::find::{Located, are_registered, chunks, find, land_and_locate, locate, segments};
+use crate::node::calls::find::{
+    Located, are_registered, chunks, find, land_and_locate, locate, segments, unreadable,
+};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::read_queues::ReadQueues;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
+use crate::shard::replica::Turn;
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::error::{EventsError, LocateError};
 use crate::shard::types::event::{Event, EventCursor};
@@ -26,7 +30,7 @@ use crate::shard::types::status::SegmentPage;
 use crate::shard::types::sync::{SyncError, Synced};
 use crate::shard::{self, Pin};
 use crate::store::blocking::segment_chunks::SegmentChunks;
-use crate::uring::MailSender;
+use crate::uring::{MailSender, Priority};
 
 /// Handle of a shard on this node: a sorted map from paths to replicated files. It is cheap to clone.
 #[derive(Clone, Debug)]
@@ -36,6 +40,7 @@ pub struct Shard {
     /// All cores of the node, and the index of the shard's.
     pub(super) cores: Arc<[MailSender<Request>]>,
     pub(super) core_index: usize,
+    pub(super) reads: ReadQueues,
     pub(super) segments: PathBuf,
     pub(crate) duties: Arc<DutyBoard>,
     pub(crate) presence: Arc<ShardPresence>,
@@ -188,7 +193,7 @@ impl Shard {
                 }
                 match open_verified(&located) {
                     Ok(file) => return Ok(Segment::new(located, file)),
-                    Err(why) if left == 0 => return Err(LocateError::File { why }),
+                    Err(why) if left == 0 => return Err(unreadable(&located.path, &why)),
                     // The segment may have been deleted or superseded since it was located, which the manifest then
                     // reports. Otherwise its file is damaged, and the node repairs it.
                     Err(_) => shard.look_again(located.id).await?,
@@ -307,15 +312,48 @@ impl Shard {
         ask_shard(&self.core, self.id, work).of_shard(watch)
     }
 
-    /// Runs work like `ask`, as a read. Consensus and other calls go first.
+    /// Runs a look-up like `ask`, for any need. It waits for its turn among the reads, however busy the core is.
+    pub(super) fn look_up<T: Send + 'static, E: ShardFailure>(
+        &self,
+        need: Need,
+        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, E> + Send + 'static,
+    ) -> Reply<T, E> {
+        self.ask_in_turn(need, Priority::Urgent, work)
+    }
+
+    /// Runs work that reads a file like `look_up`. Consensus and other calls go first.
     pub(super) fn ask_read<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce(&shard::Shard) -> Result<T, LocateError> + Send + 'static,
     ) -> Reply<T, LocateError> {
-        self.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
-            Ok(shard) => shard.clone().spawn_read(async move { replier.answer(work(&shard).await) }),
+        self.ask_in_turn(Need::Read, Priority::Bulk, work)
+    }
+
+    fn ask_in_turn<T: Send + 'static, E: ShardFailure>(
+        &self,
+        need: Need,
+        priority: Priority,
+        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, E> + Send + 'static,
+    ) -> Reply<T, E> {
+        let id = self.id;
+        self.in_turn(self.core_index, move |node, turn, replier| match node.shard_for(id, need) {
+            Ok(shard) => shard.clone().replica.spawn(priority, async move {
+                replier.answer(work(&shard).await);
+                drop(turn);
+            }),
             Err(holders) => replier.absent(holders),
         })
+    }
+
+    /// Calls a function on any core, once the reads before it have begun and that core has a free turn.
+    pub(super) fn in_turn<T: Send + 'static, E: ShardFailure>(
+        &self,
+        core: usize,
+        call: impl FnOnce(&Rc<CoreNode>, Turn, Replier<Result<T, E>>) + Send + 'static,
+    ) -> Reply<T, E> {
+        let watch = self.presence.watch();
+        ask(self.reads.of(core), |replier| Box::new(move |node, turn| call(node, turn, replier)))
+            .of_shard(watch)
     }
 
     /// Runs work like `ask`, for any need. The work answers by itself.

@@ -14,7 +14,7 @@ use crate::base::limits::FRAME_BODY_BYTES_MAX;
 use crate::node::calls::find::Located;
 use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
 use crate::node::calls::read::Scope;
-use crate::node::state::request::from_now;
+use crate::node::state::request::{Need, from_now};
 use crate::shard::HeldVersion;
 use crate::shard::types::absence::AbsentFile;
 use crate::shard::types::error::{LocateError, ViewError};
@@ -34,6 +34,9 @@ pub(crate) const APPENDED_SEGMENTS_MAX: usize = 256;
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
 /// later changes do not appear in it. Only a view from [`ShardAdmin::partial_view_from`] or
 /// [`ShardAdmin::current_partial_view`] may lack files.
+///
+/// A node keeps deleted files for an hour, and only while they have at most 1 GiB or less than the whole shard. Beyond
+/// these limits, and on a full disk, the oldest views end first.
 ///
 /// Open the files through the view. Under the same names, the shard's directory may have newer files, and more of them.
 #[derive(Clone, Debug)]
@@ -74,7 +77,7 @@ impl Shard {
 
     fn hold(&self, wanted: Wanted, timeout: Nanos) -> Reply<View, ViewError> {
         let handle = self.clone();
-        self.ask(async move |shard| {
+        self.look_up(Need::Read, async move |shard| {
             let version = hold(shard, wanted, from_now(timeout)).await?;
             Ok(View { shard: handle, growing: shard.growing_since(version.index()).into(), version })
         })
@@ -145,7 +148,7 @@ impl View {
     #[doc(hidden)]
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments, ViewError> {
         let version = Arc::clone(&self.version);
-        self.shard.ask(async move |shard| {
+        self.shard.look_up(Need::Read, async move |shard| {
             find_replaced(shard).await;
             match version.has_ended() {
                 true => Err(ViewError::Ended),
@@ -167,7 +170,7 @@ impl View {
         self.shard.open_located(move || {
             let version = Arc::clone(&version);
             let which = which.clone();
-            shard.ask(async move |shard| {
+            shard.look_up(Need::Read, async move |shard| {
                 find_replaced(shard).await;
                 locate_in(shard, &version, &which)
             })
@@ -196,7 +199,7 @@ fn locate_fitting(view: &View, ids: Vec<SegmentId>, used: usize) -> Vec<Located>
     }
     let version = Arc::clone(&view.version);
     let mut room = APPENDED_BYTES_MAX.saturating_sub(used) as u64;
-    let located = view.shard.ask(async move |shard| {
+    let located = view.shard.look_up(Need::Read, async move |shard| {
         find_replaced(shard).await;
         let fitting = ids.into_iter().take(APPENDED_SEGMENTS_MAX).map_while(|id| {
             let located = locate_in(shard, &version, &SegmentRef::Id(id)).ok()?;

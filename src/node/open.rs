@@ -4,8 +4,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+
+use futures_util::future::{Either, select};
 
 use super::accept::accept_forever;
 use super::access::remember_tls_peers;
@@ -42,11 +45,12 @@ use crate::node::state::core_parts::{CoreParts, congestion};
 use crate::node::state::generation::CurrentGeneration;
 use crate::node::state::generation_guard::GenerationGuard;
 use crate::node::state::open_shards::OpenShards;
+use crate::node::state::read_queues::serve_reads;
 use crate::node::state::request::Request;
 use crate::node::state::test_hooks::Hooks;
 use crate::shard::replica::Addresses;
 use crate::shard::types::error::OpenError;
-use crate::shard::types::reply::Replier;
+use crate::shard::types::reply::{NoAnswer, Replier};
 use crate::state::cluster::Lineage;
 use crate::uring::{Core, Dir, MailReceiver, Notify, Priority};
 
@@ -77,6 +81,7 @@ pub(crate) async fn run_watched(
     // A process may run several nodes, and a log may contain those of a whole cluster.
     let node = parts.config.node.0;
     let core = parts.index;
+    let reads = parts.reads.take_receiver(core);
     Core::current().tell_within(tracing::error_span!("node", node, core));
     let (node, address, unanswered) = match open(parts, &hooks).await {
         Ok(open) => open,
@@ -105,19 +110,30 @@ pub(crate) async fn run_watched(
     if let Some(trash) = node.trash.clone() {
         drop(Core::current().spawn(Priority::Urgent, keep_trash(Rc::clone(&node), trash)));
     }
-    while let Some(request) = mail.receive().await {
-        match request {
-            Request::Call(call) => call(&node),
-            Request::Change(id, batch, token, replier) => perform(&node, id, batch, token, replier),
+    let stop = match select(pin!(serve_requests(&node, &mut mail)), pin!(serve_reads(&node, reads))).await {
+        Either::Left((stop, _)) => stop,
+        Either::Right(_) => unreachable!("the node has a sender of its reads"),
+    };
+    let Some(replier) = stop else { return };
+    node.stop().await;
+    Box::pin(close_trash(&node)).await;
+    replier.answer(Ok(()));
+}
+
+/// Answers requests until one asks the core to stop, and returns the replier of that one.
+async fn serve_requests(
+    node: &Rc<CoreNode>,
+    mail: &mut MailReceiver<Request>,
+) -> Option<Replier<Result<(), NoAnswer>>> {
+    loop {
+        match mail.receive().await? {
+            Request::Call(call) => call(node),
+            Request::Change(id, batch, token, replier) => perform(node, id, batch, token, replier),
             Request::HandOver(hand_over) => node.transport.adopt(hand_over),
             Request::Lend(loan) => node.help(*loan),
             Request::Inquire(inquiry) => node.tell(*inquiry),
-            Request::Placement(placement) => place(&node, &placement),
-            Request::Stop(replier) => {
-                node.stop().await;
-                Box::pin(close_trash(&node)).await;
-                return replier.answer(Ok(()));
-            }
+            Request::Placement(placement) => place(node, &placement),
+            Request::Stop(replier) => return Some(replier),
         }
     }
 }

@@ -8,7 +8,8 @@ use super::read::{Got, unread};
 use crate::base::ids::{Digest, Nanos, ShardId};
 use crate::base::limits::CHUNK_BYTES;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{Need, Request};
+use crate::node::state::request::Need;
+use crate::shard::replica::Turn;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::reply::Replier;
 use crate::store::segment::VersionPlace;
@@ -31,28 +32,30 @@ pub(crate) struct RangeRead {
 
 impl RangeRead {
     /// Reads from whatever place has the bytes. This is the shard's core.
-    pub(crate) fn run(self, node: &CoreNode) {
+    pub(crate) fn run(self, node: &CoreNode, turn: Turn) {
         let Self { shard, got, range, mut out, within, replier } = self;
         let shard = match node.shard_for(shard, Need::Read) {
             Ok(shard) => shard,
             Err(holders) => return replier.absent(holders),
         };
         shard.clone().spawn_read(async move {
-            if let Err(error) = reserve(&mut out, &range) {
+            let _turn = turn;
+            if let Err(error) = reserve(&got, &mut out, &range) {
                 return replier.answer(Err(error));
             }
             let is_given_up = || replier.is_abandoned();
             let read = shard.readers.read_object(&got.version, range, &mut out, within, &is_given_up).await;
             got.renew_place(&shard);
-            replier.answer(read.map(|()| out).map_err(unread));
+            replier.answer(read.map(|()| out).map_err(unread(&got.version)));
         });
     }
 
     /// Reads from the file at this place, and passes what is left on to the shard's core.
-    pub(crate) fn help(mut self, node: &Rc<CoreNode>, place: Arc<VersionPlace>) {
+    pub(crate) fn help(mut self, node: &Rc<CoreNode>, turn: Turn, place: Arc<VersionPlace>) {
         let node = Rc::clone(node);
         drop(Core::current().spawn(Priority::Bulk, async move {
-            if let Err(error) = reserve(&mut self.out, &self.range) {
+            let _turn = turn;
+            if let Err(error) = reserve(&self.got, &mut self.out, &self.range) {
                 return self.replier.answer(Err(error));
             }
             let is_given_up = || self.replier.is_abandoned() || node.is_stopping();
@@ -64,9 +67,9 @@ impl RangeRead {
             if self.range.is_empty() {
                 return self.replier.answer(Ok(self.out));
             }
-            let owner = node.parts.core_of(self.shard.group());
+            let owner = node.parts.reads.of(node.parts.config.core_of(self.shard.group()).into());
             // A core that has stopped drops the read, which answers it.
-            drop(owner.send(Request::call(|node| self.run(node))).await);
+            drop(owner.send(Box::new(|node, turn| self.run(node, turn))).await);
         }));
     }
 }
@@ -80,10 +83,10 @@ pub(crate) fn reading_core(root: &Digest, offset: u64, own: usize, count: usize)
     if count <= 2 { turn % count } else { (own + 1 + turn % (count - 1)) % count }
 }
 
-fn reserve(out: &mut Vec<u8>, range: &Range<u64>) -> Result<(), LocateError> {
+fn reserve(got: &Got, out: &mut Vec<u8>, range: &Range<u64>) -> Result<(), LocateError> {
     let bytes = range.end - range.start;
     out.try_reserve_exact(usize::try_from(bytes).unwrap_or(usize::MAX)).map_err(|_| LocateError::File {
-        why: format!("{bytes} bytes do not fit in memory; read a smaller range"),
+        why: format!("{}: {bytes} bytes do not fit in memory; read a smaller range", got.info.path),
     })
 }
 

@@ -1,5 +1,6 @@
 //! Answers look-ups in the manifest of a shard, and in the versions that views hold.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -216,10 +217,15 @@ fn located(shard: &Shard, entry: &Entry) -> Result<Located, LocateError> {
 
 /// Returns the digests of a segment's chunks.
 pub(crate) async fn chunks(shard: &Shard, which: &SegmentRef) -> Result<SegmentChunks, LocateError> {
-    let id = land_and_locate(shard, which).await?.id;
+    let Located { id, path, .. } = land_and_locate(shard, which).await?;
     let list = shard.store().files.chunk_list(id).await;
-    let list = list.map_err(|error| LocateError::File { why: error.to_string() })?;
+    let list = list.map_err(|error| unreadable(&path, &error))?;
     Ok(SegmentChunks::new(id, list))
+}
+
+/// Returns the error for a file that cannot be read or opened.
+pub(crate) fn unreadable(path: &str, cause: &dyn Display) -> LocateError {
+    LocateError::File { why: format!("cannot read {path}: {cause}") }
 }
 
 pub(crate) async fn are_registered(

@@ -119,7 +119,7 @@ pub(crate) async fn read_kept(shard: &Shard, root: Digest, offset: u64) -> Resul
     let mut bytes = Vec::new();
     Box::pin(shard.readers.read_object(&version, range, &mut bytes, READ_TIME, &|| false))
         .await
-        .map_err(unread)?;
+        .map_err(unread(&version))?;
     Ok(bytes)
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::find::{RETRY_AFTER_MILLIS, info_of};
+use super::find::{RETRY_AFTER_MILLIS, info_of, unreadable};
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::base::limits::INLINE_FILE_BYTES_MAX;
 use crate::shard::types::error::LocateError;
@@ -218,12 +218,12 @@ fn is_own(entry: &Entry) -> bool {
         || crate::store::segment::is_cut_file(path)
 }
 
-/// Returns the caller's error for a version that was not read.
-pub(crate) fn unread(why: Unread) -> LocateError {
-    match why {
+/// Returns a function for `map_err`, which gives the caller's error for a version that was not read.
+pub(crate) fn unread(version: &ObjectVersion) -> impl FnOnce(Unread) -> LocateError {
+    move |why| match why {
         Unread::Gone => LocateError::Gone,
         Unread::Late => LocateError::NotHere { retry_after_millis: RETRY_AFTER_MILLIS },
-        Unread::Disk(error) => LocateError::File { why: error.to_string() },
+        Unread::Disk(error) => unreadable(version.path(), &error),
         Unread::Stopped => LocateError::Stopped,
     }
 }

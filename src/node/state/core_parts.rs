@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::duty_board::DutyBoard;
 use super::facts::EngineFacts;
 use super::founding::Founding;
+use super::read_queues::ReadQueues;
 use super::request::Request;
 use crate::base::clocks::Clocks;
 use crate::base::config::{CONGESTION_AUTO, DigestConfig, NodeConfig, RaftConfig};
@@ -90,6 +91,7 @@ pub(crate) struct CoreParts {
     /// Table of the trash, shared by all cores. `None` if the node has no trash.
     pub(crate) trash: Option<TrashIndex>,
     pub(crate) cores: Vec<MailSender<Request>>,
+    pub(crate) reads: ReadQueues,
     /// Name in `status` of the host that runs the core.
     pub(crate) host: &'static str,
 }
@@ -133,6 +135,7 @@ impl CoreParts {
             presences: Presences::new(config.shards),
             trash: None,
             cores,
+            reads: ReadQueues::new(config.cores.count),
             host: HOST_THREAD,
             config: Arc::new(config),
         };

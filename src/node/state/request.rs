@@ -80,9 +80,9 @@ impl Request {
 
 /// Sends a request to a core and returns the reply to come. The call never waits: a full mailbox is answered with
 /// `NoAnswer::Busy`.
-pub(crate) fn ask<T, E: From<NoAnswer>>(
-    core: &MailSender<Request>,
-    make: impl FnOnce(Replier<Result<T, E>>) -> Request,
+pub(crate) fn ask<M, T, E: From<NoAnswer>>(
+    core: &MailSender<M>,
+    make: impl FnOnce(Replier<Result<T, E>>) -> M,
 ) -> Reply<T, E> {
     let (replier, waiting) = reply();
     match core.try_send(make(replier)) {

@@ -45,7 +45,10 @@ impl ReadHelper {
             let part = ChunkPart::first_of(&range);
             if !self.cache.append(place.want.root, part.range(), out) {
                 let _turn = turns.take().await;
-                if self.read_part(place, &part, out).await != Some(true) {
+                // In a burst, an earlier turn has often read the same leaves.
+                if !self.cache.append(place.want.root, part.range(), out)
+                    && self.read_part(place, &part, out).await != Some(true)
+                {
                     break;
                 }
             }

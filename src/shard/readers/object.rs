@@ -31,6 +31,13 @@ pub struct ObjectVersion {
     identity: Option<Identity>,
 }
 
+impl ObjectVersion {
+    /// Returns the path of the version.
+    pub(crate) fn path(&self) -> &str {
+        self.want.path.as_str()
+    }
+}
+
 /// Reason why a version was not read.
 #[derive(Debug)]
 pub enum Unread {
@@ -280,6 +287,10 @@ impl Reading<'_> {
     /// Appends a part of a chunk that this node has. The error is that of the version's file.
     async fn read_here(&mut self, part: &ChunkPart) -> Result<(), ReadError> {
         let _turn = self.readers.turns.take().await;
+        // In a burst, an earlier turn has often read the same leaves.
+        if self.readers.cache.append(self.version.want.root, part.range(), self.out) {
+            return Ok(());
+        }
         let read = match self.readers.open_here(self.version).await {
             Ok(file) => self.read_file(&file, part).await,
             Err(error) => Err(error),

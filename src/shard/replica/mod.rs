@@ -24,4 +24,4 @@ pub(crate) use proposals::{
 };
 pub use proposals::{Attempt, ProposalId, Proposals};
 pub(crate) use reserves::{FullDisks, Reserves, disk_failure};
-pub(crate) use turns::Turns;
+pub(crate) use turns::{Turn, Turns};
