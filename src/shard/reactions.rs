@@ -92,7 +92,7 @@ impl Shard {
                 self.readers.begin_at(index);
                 self.uploads.look_for_strays();
             }
-            ReplicationEvent::DiskFull => self.readers.give_up_kept("the disk is full"),
+            ReplicationEvent::DiskFull => self.readers.make_room(),
         }
     }
 

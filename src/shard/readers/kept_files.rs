@@ -1,14 +1,13 @@
-//! Keeps the files of removed segments for readers, and gives them up when no reader needs them, when they are too many
-//! or too old, and when the disk is full.
+//! Keeps the files of removed segments for readers, and removes them when no reader needs them.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::state::Readers;
+use super::versions::ReadableVersions;
 use crate::base::broken::{self, Broken};
 use crate::base::config::Work;
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
-use crate::base::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
 use crate::shard::replica::segment_want;
 use crate::state::manifest::{Entry, State};
 use crate::uring::{Core, Priority};
@@ -96,20 +95,29 @@ impl Readers {
 
     /// Gives up all files that are kept for readers only.
     pub(crate) fn give_up_kept(self: &Rc<Self>, why: &str) {
+        self.give_up_for_peers(why);
+        self.give_up_by(why, ReadableVersions::give_up);
+    }
+
+    /// Gives up the kept files that a function chooses, and returns their bytes.
+    pub(super) fn give_up_by(
+        self: &Rc<Self>,
+        why: &str,
+        give_up: fn(&mut ReadableVersions, LogIndex) -> Vec<SegmentId>,
+    ) -> u64 {
         let applied = self.replication.installed().applied_to();
-        let (bytes, free) = {
-            let mut readers = self.versions.borrow_mut();
-            (readers.bytes(), readers.give_up(applied))
-        };
+        let before = self.kept_for_readers();
+        let free = give_up(&mut self.versions.borrow_mut(), applied);
+        let bytes = before - self.kept_for_readers();
         if bytes > 0 {
             tracing::warn!(
                 shard = %self.replica.id, bytes, why,
                 "gave up old segment files that readers may still need"
             );
         }
-        self.give_up_for_peers(why);
         self.remove_free(free);
         self.replica.changed.notify();
+        bytes
     }
 
     fn remove_free(self: &Rc<Self>, free: Vec<SegmentId>) {
@@ -211,14 +219,7 @@ impl Readers {
             let free = self.versions.borrow_mut().release_unread();
             self.remove_free(free);
         }
-        let bytes = self.kept_for_readers();
-        let oldest = self.versions.borrow().oldest();
-        let listed = self.replica.manifest().bytes_total();
-        if bytes > listed.max(KEPT_FOR_READERS_BYTES_MIN) {
-            self.give_up_kept("they take more space than all segments of the manifest");
-        } else if oldest.is_some_and(|at| Core::current().now().since(at) > KEPT_FOR_READERS_TIME) {
-            self.give_up_kept("the oldest was kept for an hour");
-        }
+        self.limit_kept();
         self.store_readable().await;
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! - `versions` knows which version of the manifest is complete here, and which removed segments readers still need. It
 //!   is pure.
-//! - `kept_files` keeps the files of these segments, and gives them up when they are needed no longer.
+//! - `kept_files` keeps the files of these segments, and removes them when they are needed no longer.
+//! - `give_up` ends the oldest readers when these files exceed a limit.
 //! - `view` answers look-ups in one version.
 //! - `partial` holds versions that pass the files which are stuck.
 //! - `record` stores the readable version, so that it survives a restart while this node is behind.
@@ -17,6 +18,7 @@
 
 mod chunk_cache;
 mod file_read;
+mod give_up;
 mod helper;
 mod kept_files;
 mod listings;

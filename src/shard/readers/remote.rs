@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use super::state::{Borrowed, Lent, Readers};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{Nanos, SegmentId};
-use crate::base::limits::{CHUNK_BYTES, KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
+use crate::base::limits::CHUNK_BYTES;
 use crate::store::segment::{SegmentVersion, Want};
 use crate::uring::{Core, Priority, sleep, timeout};
 
@@ -99,34 +99,51 @@ impl Readers {
         let asked = Core::current().now();
         let bytes = self.replica.store.record(id).map_or(0, |record| record.len);
         let lent = lent.entry(id).or_insert_with(|| Lent {
-            _pin: self.replication.pin_for_reader(id),
+            pin: Some(self.replication.pin_for_reader(id)),
             bytes,
             asked,
             removed: None,
         });
         (lent.asked, lent.bytes) = (asked, lent.bytes.max(bytes));
-        has_file || self.replica.store.drafts.has_draft(root)
+        lent.pin.is_some() && (has_file || self.replica.store.drafts.has_draft(root))
     }
 
     /// Releases the versions for which no node asks any more, and applies the limits.
     pub(super) fn review_kept_for_peers(&self) {
-        let machine = self.replica.group().machine();
         let now = Core::current().now();
-        let mut bytes = 0;
-        let mut is_overdue = false;
+        let mut removed = Vec::new();
         self.lent.borrow_mut().retain(|id, lent| {
             let is_wanted = now.since(lent.asked) < KEPT_FOR;
-            if is_wanted && machine.borrow().has_removed(id) {
-                bytes += lent.bytes;
-                is_overdue |= now.since(*lent.removed.get_or_insert(now)) > KEPT_FOR_READERS_TIME;
+            if is_wanted && lent.pin.is_some() && self.replica.manifest().has_removed(id) {
+                removed.push((*lent.removed.get_or_insert(now), *id, lent.bytes));
             }
             is_wanted
         });
-        if bytes > machine.borrow().bytes_total().max(KEPT_FOR_READERS_BYTES_MIN) {
-            self.give_up_for_peers("they take more space than all segments of the manifest");
-        } else if is_overdue {
-            self.give_up_for_peers("the oldest was kept for an hour");
+        removed.sort_unstable();
+        let mut left = removed.iter().map(|(_, _, bytes)| bytes).sum();
+        for (since, id, _) in removed {
+            let Some(why) = self.excess(left, Some(since), now) else { return };
+            left -= self.give_up_lent(id, why);
         }
+    }
+
+    /// Returns the removed version that is kept the longest for a reader on another node, and the time of its removal.
+    pub(super) fn oldest_lent(&self) -> Option<(Nanos, SegmentId)> {
+        let lent = self.lent.borrow();
+        let kept = lent.iter().filter(|(_, lent)| lent.pin.is_some());
+        kept.filter_map(|(id, lent)| Some((lent.removed?, *id))).min()
+    }
+
+    /// Gives up one version that is kept for a reader on another node, and returns its bytes.
+    pub(super) fn give_up_lent(&self, id: SegmentId, why: &str) -> u64 {
+        let mut all = self.lent.borrow_mut();
+        let lent = all.get_mut(&id).expect("the caller has found it");
+        lent.pin = None;
+        tracing::warn!(
+            shard = %self.replica.id, segment = %id, why,
+            "gave up an old version that a reader on another node still needs"
+        );
+        lent.bytes
     }
 
     /// Gives up all versions that are kept for readers on other nodes.

@@ -25,6 +25,8 @@ pub struct Readers {
     pub(super) stored: RefCell<Option<StoredMark>>,
     /// Listings that have further pages. Some of them may have been dropped.
     pub(super) listings: RefCell<Vec<OpenListing>>,
+    /// Present shortage of space, for which readers were ended.
+    pub(super) shortage: Cell<Option<Shortage>>,
     pub(super) turns: Rc<Turns>,
     pub(super) cache: Rc<ChunkCache>,
     /// Versions that readers here have begun to read, and that other nodes are asked to keep.
@@ -57,9 +59,19 @@ impl Readers {
             borrowed: RefCell::default(),
             lent: RefCell::default(),
             verified: RefCell::default(),
+            shortage: Cell::default(),
             turns: Rc::default(),
         }
     }
+}
+
+/// Full disk for which readers were ended.
+#[derive(Clone, Copy)]
+pub(super) struct Shortage {
+    /// Time at which their files are gone, and the disk shows whether that was enough.
+    pub(super) look_at: Nanos,
+    /// Bytes of those files.
+    pub(super) freed_bytes: u64,
 }
 
 /// Version that other nodes are asked to keep.
@@ -72,8 +84,8 @@ pub(super) struct Borrowed {
 
 /// Version that is kept for readers on other nodes.
 pub(super) struct Lent {
-    /// Pin of the segment.
-    pub(super) _pin: Arc<()>,
+    /// Pin of the segment. `None` once it was given up: the next request would make it the youngest one.
+    pub(super) pin: Option<Arc<()>>,
     pub(super) bytes: u64,
     /// Time of the latest request to keep it.
     pub(super) asked: Nanos,

@@ -315,7 +315,7 @@ impl ReadableVersions {
         if self.by_end.first().is_none_or(|(until, _)| *until > index) {
             return Vec::new();
         }
-        self.views.retain(|(_, view)| view.strong_count() > 0);
+        self.forget_past_views();
         let held: Vec<LogIndex> = self.views.iter().map(|(at, _)| *at).collect();
         let is_free = |id: &SegmentId| !held.iter().any(|at| self.retired[id].was_listed_at(*at));
         let ended = self.by_end.iter().take_while(|(until, _)| *until <= index).map(|(_, id)| *id);
@@ -326,7 +326,7 @@ impl ReadableVersions {
     /// Releases the segments that neither the readable version nor a view has. While a stuck segment stops the readable
     /// index, these would wait for versions that nobody gets. Returns the segments whose files are to be removed.
     pub(super) fn release_unread(&mut self) -> Vec<SegmentId> {
-        self.views.retain(|(_, view)| view.strong_count() > 0);
+        self.forget_past_views();
         let read: Vec<LogIndex> = self.views.iter().map(|(at, _)| *at).chain(self.index).collect();
         let unread =
             self.retired.values().filter(|retired| !read.iter().any(|at| retired.was_listed_at(*at)));
@@ -337,6 +337,23 @@ impl ReadableVersions {
             retired.is_leaving
         });
         unread
+    }
+
+    /// Gives up at least one kept file, if there is any. Files that no reader has go first. Then the readers of kept
+    /// files end, the oldest version first. Returns the segments whose files are to be removed.
+    pub(super) fn give_up_oldest(&mut self, next: LogIndex) -> Vec<SegmentId> {
+        let before = self.count();
+        loop {
+            let free = self.release_unread();
+            let needs_any = |at: &LogIndex| self.retired.values().any(|one| one.was_listed_at(*at));
+            let oldest = || self.views.iter().map(|(at, _)| *at).chain(self.index).filter(needs_any).min();
+            let Some(oldest) = (self.count() == before).then(oldest).flatten() else { return free };
+            self.end_views(|at| at == oldest);
+            if self.index == Some(oldest) {
+                self.index = None;
+                self.add_gap(LogIndex(0), next.max(LogIndex(oldest.0 + 1)));
+            }
+        }
     }
 
     /// Gives up all files that are kept for readers. The readable version and the views that need any of them end.
@@ -375,9 +392,14 @@ impl ReadableVersions {
         }
     }
 
+    /// Forgets the views that were dropped or have ended. Neither keeps a file.
+    fn forget_past_views(&mut self) {
+        self.views.retain(|(_, view)| view.upgrade().is_some_and(|view| !view.has_ended()));
+    }
+
     fn add_view(&mut self, index: LogIndex, absent: Option<OnceLock<Vec<AbsentFile>>>) -> Arc<HeldVersion> {
         let view = Arc::new(HeldVersion { index, has_ended: AtomicBool::new(false), absent });
-        self.views.retain(|(_, view)| view.strong_count() > 0);
+        self.forget_past_views();
         self.views.push((index, Arc::downgrade(&view)));
         view
     }

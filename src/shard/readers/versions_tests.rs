@@ -160,6 +160,47 @@ fn a_segment_that_is_given_up_ends_the_versions_that_need_it_and_no_other() {
     assert_eq!(replica.versions.index(), Some(LogIndex(3)));
 }
 
+#[test]
+fn the_oldest_readers_of_kept_files_end_first_and_the_others_keep_every_file() {
+    let mut survivors = 0;
+    for seed in 0..40 {
+        let mut chance = Chance(seed);
+        let mut replica = Replica::new();
+        let mut views: Vec<Arc<HeldVersion>> = Vec::new();
+        for round in 0..150 {
+            let old = replica.state.entries(None).filter(|_| chance.below(3) == 0);
+            let mut operations = Vec::from_iter(old.map(|entry| delete(entry.path().as_str())));
+            operations.push(register(&format!("f{round}")));
+            replica.apply(operations);
+            for id in replica.missing.clone().into_iter().filter(|_| chance.below(4) > 0) {
+                replica.land(id);
+            }
+            views.extend(replica.versions.hold());
+            if chance.below(3) > 0 {
+                continue;
+            }
+            let needs_any = |at| replica.versions.retired().any(|one| one.was_listed_at(at));
+            let needy = Vec::from_iter(views.iter().map(|view| needs_any(view.index())));
+            let before = replica.versions.count();
+            let free = replica.versions.give_up_oldest(replica.state.applied());
+            free.iter().for_each(|id| assert!(replica.files.remove(id)));
+            assert!(before == 0 || replica.versions.count() < before, "seed {seed}");
+
+            let mut has_survivor = false;
+            for (view, is_needy) in views.iter().zip(needy) {
+                assert!(!view.has_ended() || (is_needy && !has_survivor), "seed {seed} round {round}");
+                assert!(view.has_ended() || replica.is_complete(view.index()), "seed {seed} round {round}");
+                has_survivor |= is_needy && !view.has_ended();
+            }
+            survivors += u32::from(has_survivor && views.iter().any(|view| view.has_ended()));
+            views.retain(|view| !view.has_ended());
+            replica.settle();
+            assert!(replica.versions.index().is_none_or(|index| replica.is_complete(index)), "seed {seed}");
+        }
+    }
+    assert!(survivors > 500, "{survivors}");
+}
+
 /// The second removal left an index entry behind, at which the next release failed.
 #[test]
 fn a_segment_that_is_removed_twice_is_kept_once() {

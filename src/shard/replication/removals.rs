@@ -213,6 +213,7 @@ impl Replication {
             self.rescues.borrow().keys().chain(&*self.in_round.borrow()).chain(&*self.pinning.borrow()),
         );
         ids.extend(self.awaited.borrow().active.iter().chain(&*self.linking_now.borrow()));
+        ids.extend(self.copying.get());
         ids
     }
 
@@ -234,5 +235,10 @@ impl Replication {
     /// Returns whether a worker is removing a segment's file just now.
     pub(crate) fn is_being_removed(&self, id: SegmentId) -> bool {
         self.removals.active.borrow().contains(&id)
+    }
+
+    /// Returns the time for which a file stays after its removal was asked for.
+    pub(crate) fn delete_grace(&self) -> Nanos {
+        self.options.delete_grace
     }
 }

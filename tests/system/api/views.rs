@@ -4,8 +4,11 @@ use std::io::Read;
 use std::time::Duration;
 
 use ringway::admin::config::Rates;
+use ringway::admin::trash::TrashRules;
 use ringway::testing::TestCluster;
-use ringway::{Change, Durability, LogIndex, SegmentFilter, Shard, View, ViewError, block_on};
+use ringway::{
+    Batch, Change, Durability, LocateError, LogIndex, SegmentFilter, Shard, View, ViewError, block_on,
+};
 
 use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
@@ -110,4 +113,47 @@ fn a_node_that_has_no_files_yet_has_none() {
     alone.open(1);
     let none = alone.shard(1).view_from(LogIndex(0), Duration::from_millis(20)).wait();
     assert!(matches!(none, Err(ViewError::NotReadable { readable: None })), "{none:?}");
+}
+
+/// An old view with more than 1 GiB of deleted files ended every other view too.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_view_with_too_many_old_bytes_ends_and_a_younger_one_stays() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1).within(PATIENCE);
+    let commit = |batch| shard.commit(batch).wait().expect("committed");
+    let path = |number| format!("large/{number}");
+    shard.put(path(0), vec![1; 8 * MIB]).wait().expect("put");
+    commit((1..140).fold(Batch::new(), |batch, number| batch.copy(path(0), path(number))));
+    let old = shard.current_view().wait().expect("complete");
+    commit((0..120).map(path).fold(Batch::new(), Batch::delete));
+    let young = shard.current_view().wait().expect("complete");
+    commit((120..140).map(path).fold(Batch::new(), Batch::delete));
+    until("the old view has ended", || old.get(path(0)).wait().err() == Some(LocateError::Gone));
+    assert_eq!(young.get(path(139)).wait().expect("it is kept").read(..2).wait().expect("read"), [1, 1]);
+}
+
+/// A full disk ended every view, although the files of the oldest one made enough room.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_full_disk_ends_the_oldest_views_until_the_missing_file_fits() {
+    let mut no_trash = TrashRules::default();
+    no_trash.keep = Duration::ZERO;
+    let cluster = TestCluster::with(3, |builder| builder.trash(no_trash));
+    let [writer, reader] = [1, 3].map(|node| cluster.shard(node).within(PATIENCE));
+    let views = [("tiny", MIB / 8), ("old", 24 * MIB), ("young", MIB)].map(|(path, bytes)| {
+        writer.put(path, vec![1; bytes]).wait().expect("put");
+        let view = reader.current_view().wait().expect("complete");
+        writer.commit(Batch::new().delete(path)).wait().expect("deleted");
+        (path, view)
+    });
+    reader.current_view().wait().expect("it has applied the deletions");
+    cluster.fill_disk(3, 8 * MIB as u64);
+    seal(&writer, "new", &vec![2; 12 * MIB]);
+    let new =
+        writer.batch([Change::register("new")], patient(Durability::Committed)).wait().expect("committed");
+    view(&reader, new.index);
+    assert_eq!(views.map(|(path, view)| view.get(path).wait().is_ok()), [false, false, true]);
 }
