@@ -2,7 +2,7 @@
 
 use super::condition::Condition;
 use super::error::{OUTCOME_UNKNOWN, no_leader};
-use super::reply::NoAnswer;
+use super::reply::{NoAnswer, SHARD_STOPPED};
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::limits::PROPOSE_TIMEOUT;
@@ -212,7 +212,7 @@ pub enum ChangeError {
     #[error("{0}")]
     Elsewhere(Holders),
     /// The limit on waiting changes is reached. This change was not accepted.
-    #[error("as many changes are waiting as may; try again")]
+    #[error("too many changes are waiting, and this one was not taken; try again")]
     TooMany,
     /// The disk of this node refuses the record of its proposals, or the file of a put. Nothing was sent.
     #[error("{why}")]
@@ -221,7 +221,7 @@ pub enum ChangeError {
         why: String,
     },
     /// The node has stopped, or the shard has after a disk error. A change that was in progress may have happened.
-    #[error("the shard has stopped")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// The source of a copy or a rename does not exist. None of the batch's changes happened.
     #[error("{path} does not exist")]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::change::ChangeError;
-use super::reply::{NODE_STOPPED, NoAnswer};
+use super::reply::{NoAnswer, SHARD_STOPPED};
 use crate::base::error::{Classified, ErrorKind, convertible};
 
 /// Error of a checkpoint: there is none, or its outcome is unknown. The engine is thawed in every case. If `freeze`
@@ -77,7 +77,7 @@ pub enum CheckpointError {
     #[error("{}", NoAnswer::Busy)]
     TooMany,
     /// The node has stopped.
-    #[error("{NODE_STOPPED}")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
 }
 

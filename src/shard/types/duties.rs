@@ -3,7 +3,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::error::{OUTCOME_UNKNOWN, no_leader};
-use super::reply::{NODE_STOPPED, NoAnswer, Replier};
+use super::reply::{NoAnswer, Replier, SHARD_STOPPED};
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::problems::{Action, Problem, Tools, advice};
@@ -355,7 +355,7 @@ pub enum DutyError {
     #[error("{OUTCOME_UNKNOWN}")]
     OutcomeUnknown,
     /// The node has stopped.
-    #[error("{NODE_STOPPED}")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
     #[error("{}", NoAnswer::Busy)]

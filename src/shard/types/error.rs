@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::absence::Absence;
 use super::event::EventCursor;
-use super::reply::{NODE_STOPPED, NoAnswer};
+use super::reply::{NODE_STOPPED, NoAnswer, SHARD_STOPPED};
 use super::sync::SyncError;
 use super::tail::{FollowError, TailError};
 use crate::base::config::ConfigError;
@@ -314,7 +314,7 @@ convertible!(RatesError);
 #[non_exhaustive]
 pub enum WaitError {
     /// The time-out passed.
-    #[error("the time ran out at log entry {installed}")]
+    #[error("the time ran out: this node has the files only up to log entry {installed}")]
     TimedOut {
         /// Index up to which all entries are installed.
         installed: LogIndex,
@@ -323,7 +323,7 @@ pub enum WaitError {
     #[error("{0}")]
     Elsewhere(Holders),
     /// The shard or the node has stopped.
-    #[error("the shard has stopped")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
     #[error("{}", NoAnswer::Busy)]
@@ -336,11 +336,13 @@ convertible!(WaitError, Unavailable);
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LocateError {
-    /// The manifest does not have the segment.
-    #[error("the manifest has no such segment")]
+    /// The shard or the view has no file with this path or id.
+    #[error("the shard has no file with this path or id")]
     NotFound,
     /// The manifest has the segment, but its file is not on this node yet.
-    #[error("the segment is not here yet; retry after {retry_after_millis} ms")]
+    #[error(
+        "the file is not on this node yet, and no other node has served it; retry after {retry_after_millis} ms"
+    )]
     NotHere {
         /// Time after which to retry here, in milliseconds. Another node may have the file already.
         retry_after_millis: u64,
@@ -354,7 +356,9 @@ pub enum LocateError {
         why: Absence,
     },
     /// The manifest does not have the segment, and this node cannot find out in time whether it has the latest one.
-    #[error("this node is behind and does not know the segment; retry after {retry_after_millis} ms")]
+    #[error(
+        "this node is behind, and cannot tell whether the file exists; retry after {retry_after_millis} ms"
+    )]
     Behind {
         /// Time after which to retry, in milliseconds.
         retry_after_millis: u64,
@@ -369,16 +373,18 @@ pub enum LocateError {
         why: String,
     },
     /// The shard or the node has stopped.
-    #[error("the shard has stopped")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
-    /// The limit on waiting requests is reached. This request was not accepted.
+    /// The limit on waiting requests is reached, which for reads is a million on one core. This one was not accepted.
     #[error("{}", NoAnswer::Busy)]
     Busy,
     /// No leader has confirmed in time what is committed, or this node has not caught up with the leader.
     #[error("this node cannot find out what is current; start the nodes that are down, or use a stale read")]
     NoLeader,
     /// The version of an object, a listing or a view is an old one, and can no longer be read on this node.
-    #[error("the version was overwritten or deleted, and can no longer be read; get the current one")]
+    #[error(
+        "the version was overwritten or deleted, or its view has ended; get the current version, or a new view"
+    )]
     Gone,
 }
 
@@ -480,7 +486,7 @@ pub enum EventsError {
     #[error("{0}")]
     Elsewhere(Holders),
     /// The shard or the node has stopped.
-    #[error("the shard has stopped")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
     #[error("{}", NoAnswer::Busy)]
@@ -528,17 +534,21 @@ pub enum ViewError {
         /// Log index of the version that is readable, if there is one.
         readable: Option<LogIndex>,
     },
-    /// Some files of the view had to go: they took too much space, or the view was older than an hour. Take a new view.
-    #[error("files of the view had to go; take a new view")]
+    /// The node has given up deleted files of the view: they took too much space or were kept for an hour, or the disk
+    /// was full. A view also ends when one of its files is lost, and when its shard is closed. Take a new view.
+    #[error(
+        "the view has ended: its deleted files were too large, too old or lost, the disk was full, or the shard was \
+         closed; take a new view"
+    )]
     Ended,
     /// No leader has confirmed in time what is committed.
-    #[error("no leader says what is committed; start the nodes that are down")]
+    #[error("no leader has confirmed in time what is committed; start the nodes that are down")]
     NoLeader,
     /// The shard is not open on this node.
     #[error("{0}")]
     Elsewhere(Holders),
     /// The shard or the node has stopped.
-    #[error("{NODE_STOPPED}")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
     #[error("{}", NoAnswer::Busy)]

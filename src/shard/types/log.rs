@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::change::ChangeError;
-use super::reply::NoAnswer;
+use super::reply::{NoAnswer, SHARD_STOPPED};
 use super::tail::TailError;
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::Nanos;
@@ -175,7 +175,7 @@ pub enum LogError {
         why: String,
     },
     /// The node has stopped.
-    #[error("the node has stopped")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// Too many requests or bytes wait, and this call was not taken.
     #[error("the node is busy and has not taken the request; try again")]
@@ -250,6 +250,7 @@ impl From<TailError> for LogError {
             | TailError::Path { .. }
             | TailError::Short { .. }
             | TailError::Lost
+            | TailError::Differs { .. }
             | TailError::TooFewReplicas { .. }
             | TailError::Invalid { .. }
             | TailError::Disk { .. } => Self::Refused { why: error.to_string() },

@@ -30,7 +30,7 @@ pub enum ShardError {
     #[error("{0}")]
     Elsewhere(Holders),
     /// The node has stopped.
-    #[error("{}", super::reply::NODE_STOPPED)]
+    #[error("{}", super::reply::SHARD_STOPPED)]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
     #[error("{}", NoAnswer::Busy)]

@@ -1,6 +1,6 @@
 //! Changes in the queue of a shard's registrar, and why one is refused.
 
-use super::reply::{NODE_STOPPED, NoAnswer};
+use super::reply::{NoAnswer, SHARD_STOPPED};
 use super::tail::not_the_writer;
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::NodeId;
@@ -77,7 +77,7 @@ pub enum EnqueueError {
     #[error("{0}")]
     Elsewhere(Holders),
     /// The shard or the node has stopped.
-    #[error("{NODE_STOPPED}")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// Too many requests wait for an answer, and this one was not taken.
     #[error("{}", NoAnswer::Busy)]

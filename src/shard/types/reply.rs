@@ -16,6 +16,9 @@ use crate::uring::{Core, block_on};
 
 /// Message of a node that has stopped.
 pub(crate) const NODE_STOPPED: &str = "the node has stopped";
+/// Message of a call to a shard that has stopped. A handle of a shard does not keep its node running.
+pub(crate) const SHARD_STOPPED: &str =
+    "the shard has stopped: its node was shut down, the last `Engine` was dropped, or its disk has failed";
 
 enum State<T> {
     Waiting(Option<Waker>),
@@ -59,7 +62,7 @@ pub(crate) struct Replier<T>(Option<Arc<Shared<T>>>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoAnswer {
     /// The node has stopped, or the shard of the call is not open on it. [`Reply::or_elsewhere`] tells these apart.
-    #[error("the shard is not open on this node, or the node has stopped")]
+    #[error("the shard is not open on this node, the node has stopped, or the last `Engine` was dropped")]
     Stopped,
     /// The request was not taken: too many requests wait for an answer, or the node is opening the shard of the call.
     #[error("the node is busy and has not taken the request; try again")]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::reply::{NODE_STOPPED, NoAnswer};
+use super::reply::{NoAnswer, SHARD_STOPPED};
 use crate::base::error::{Classified, ErrorKind, convertible};
 use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::state::cluster::Holders;
@@ -71,7 +71,7 @@ pub enum SyncError {
     #[error("{0}")]
     Elsewhere(Holders),
     /// The shard or the node has stopped.
-    #[error("{NODE_STOPPED}")]
+    #[error("{SHARD_STOPPED}")]
     Stopped,
     /// Too many requests wait for an answer, and this one was not taken.
     #[error("{}", NoAnswer::Busy)]

@@ -16,7 +16,7 @@ pub struct TailOptions {
     /// included. `None` is a majority. A smaller number needs more replicas at each opening.
     pub survives_on: Option<u32>,
     /// Longest time to wait: for the writer lease if it is on, for a leader, and for the replicas. Fetching the bytes
-    /// that this node lacks does not count while it makes progress.
+    /// that this node lacks and comparing the copies do not count while they make progress.
     pub timeout: Nanos,
     /// Whether Ringway owns the file, so that no engine reads or writes it.
     pub(crate) is_owned: bool,
@@ -126,8 +126,11 @@ pub enum TailError {
         /// Reason.
         why: String,
     },
-    /// The node has stopped, or the file was closed.
-    #[error("the node has stopped, or the file was closed")]
+    /// The writer has ended, or the shard has stopped. A later writer may have taken the file over and sealed it.
+    #[error(
+        "the file is no longer open here: a later writer has taken it over, it was sealed or closed, the shard has \
+         stopped, or the last `Engine` was dropped"
+    )]
     Stopped,
     /// Too many requests wait for the node.
     #[error("the node is busy and has not taken the request; try again")]
@@ -158,6 +161,16 @@ pub enum TailError {
     /// The disk of this node is full. The append is not in the file, and the writer goes on.
     #[error("the disk of this node is full; delete files, or add space")]
     DiskFull,
+    /// Copies of the file differ, and no majority of them tells which is right. The node reports the problem
+    /// `file_damaged`, which names the copies and the ways to decide.
+    #[error(
+        "the copies of the file differ after offset {offset}, and no majority tells which is right; start the nodes \
+         that are down, or see the problem `file_damaged`"
+    )]
+    Differs {
+        /// Offset up to which the copies agree at least.
+        offset: u64,
+    },
 }
 
 impl Classified for TailError {
@@ -176,7 +189,7 @@ impl Classified for TailError {
             Self::NoQuorum { .. } | Self::Stopped | Self::Busy | Self::Elsewhere(_) => ErrorKind::Unavailable,
             Self::TimedOut { .. } => ErrorKind::OutcomeUnknown,
             Self::DiskFull => ErrorKind::DiskFull,
-            Self::Lost => ErrorKind::Damaged,
+            Self::Lost | Self::Differs { .. } => ErrorKind::Damaged,
             Self::Disk { .. } => ErrorKind::Other,
         }
     }
@@ -210,7 +223,7 @@ pub enum FollowError {
         why: String,
     },
     /// The node has stopped.
-    #[error("the node has stopped")]
+    #[error("{}", super::reply::SHARD_STOPPED)]
     Stopped,
     /// Too many requests wait for the node.
     #[error("the node is busy and has not taken the request; try again")]
