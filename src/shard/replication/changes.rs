@@ -93,6 +93,7 @@ impl Replication {
             || self.linking_now.borrow().contains(&id)
             || self.awaited.borrow().active.contains(&id)
             || self.pinning.borrow().contains(&id)
+            || self.copying.get() == Some(id)
     }
 
     /// Returns whether this node has the file of a segment, or is about to have it.

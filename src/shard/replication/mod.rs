@@ -12,6 +12,7 @@
 //! | `sweep_drafts`, `rescue` | remove drafts; keep the versions that are removed before they land |
 //! | `delete_files`, `removals`, `trash_notes` | decide which files may go, and remove them |
 //! | `stuck`, `damage`, `mending` | segments that do not come, and those that are damaged |
+//! | `own_content` | lands a file that does not come from any file of this node with its content |
 //! | `watermark`, `readiness`, `sync`, `status` | how far this node is |
 //! | `durability`, `space` | which nodes have a segment, and which take new ones |
 
@@ -33,6 +34,7 @@ mod inline_queue;
 mod links;
 mod mending;
 mod objects;
+mod own_content;
 mod owner;
 mod past;
 mod readiness;

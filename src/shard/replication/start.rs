@@ -128,7 +128,14 @@ impl Replication {
         let is_saved = |entry: &Entry| store.pins.place_of_kept(entry.id, entry.root).is_some();
         let open =
             open.into_iter().filter(|entry| !(entry.is_object() && (is_taken(entry) || is_saved(entry))));
+        // The disk may be ahead of the replay. An earlier entry with the same content would take the record and the pin
+        // of a later one.
+        let is_overtaken = |want: &SegmentWant| {
+            let later = store.inventory.id_at(&want.path).filter(|id| id.index > state.applied());
+            later.is_some_and(|id| store.inventory.root_of(id) == Some(want.root))
+        };
         let wants = open.filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
+        let wants = wants.filter(|(_, want)| !is_overtaken(want));
         // At its origin, a file without a record belongs to the storage engine. The shard pins this file and never
         // sets it aside.
         let ours = |(origin, want): &(NodeId, SegmentWant)| {

@@ -68,6 +68,8 @@ pub struct Replication {
     pub(super) linking: Linking,
     /// Segments that get their links just now.
     pub(super) linking_now: RefCell<BTreeSet<SegmentId>>,
+    /// Stuck segment that lands as a copy of another file just now.
+    pub(super) copying: Cell<Option<SegmentId>>,
     pub(super) past: RefCell<PastFetches>,
     /// Objects that are not fetched because their streams may still arrive, with the beginning of that wait.
     pub(super) streaming: RefCell<BTreeMap<SegmentId, Nanos>>,
@@ -155,9 +157,20 @@ pub(crate) struct Stuck {
     pub(super) next_look: Nanos,
     /// Files under the paths of stuck segments that were hashed already.
     pub(super) hashed: BTreeMap<SegmentId, Identity>,
+    /// Last search for the content of each stuck segment on this node.
+    pub(super) searched: BTreeMap<SegmentId, Searched>,
     /// Whether a task looks at such paths, and the segment at which the next one begins.
     pub(super) is_looking: bool,
     pub(super) look_from: Option<SegmentId>,
+}
+
+/// Search for local content that has not brought its segment.
+#[derive(Debug)]
+pub(super) struct Searched {
+    /// Segments whose files were tried.
+    pub(super) sources: Vec<SegmentId>,
+    /// Time at which the same files are tried again. `None` if none of them is sound.
+    pub(super) again: Option<Nanos>,
 }
 
 /// Settings of the fetches, from the shard's options.
@@ -212,6 +225,7 @@ impl Replication {
             gathering: Gathering::default(),
             linking: Linking::default(),
             linking_now: RefCell::default(),
+            copying: Cell::default(),
             past: RefCell::default(),
             streaming: RefCell::default(),
             rescues: RefCell::default(),

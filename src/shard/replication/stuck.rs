@@ -13,7 +13,7 @@ use crate::base::problems::{Action, Problem, ProblemKind, advice};
 use crate::net::transfer::{Announced, Driver, Sources, Trouble};
 use crate::shard::replica::segment_want;
 use crate::shard::types::absence::Absence;
-use crate::store::segment::recovery;
+use crate::store::segment::{Want, recovery};
 use crate::uring::{Core, Priority};
 
 /// Time for which attempts have to fail before a segment is stuck. An origin may be about to pin its file.
@@ -76,6 +76,7 @@ impl Replication {
         let stuck = &mut *stuck;
         stuck.reasons.retain(|id, _| self.lacks(*id));
         stuck.hashed.retain(|id, _| self.lacks(*id));
+        stuck.searched.retain(|id, _| self.lacks(*id));
         stuck.pin_errors.retain(|id, _| self.pinning.borrow().contains(id));
         let is_lasting = |since: Nanos| now.since(since) >= STUCK_AFTER;
         let unpinned = stuck.pin_errors.iter().filter(|(_, (since, _))| is_lasting(*since));
@@ -157,7 +158,7 @@ impl Replication {
     }
 
     /// Starts a look at the next paths of stuck segments, unless one is in progress. Somebody may have put the file of
-    /// a segment that no node serves under its path.
+    /// a segment that no node serves under its path, or another file here may have its content.
     fn look_for_returned(self: &Rc<Self>) {
         let mut stuck = self.stuck.borrow_mut();
         if stuck.is_looking {
@@ -186,25 +187,7 @@ impl Replication {
     async fn take_returned(self: &Rc<Self>, id: SegmentId) {
         let listed = || self.replica.manifest().entry(&id).and_then(|entry| segment_want(entry));
         let Some(want) = listed().filter(|_| !self.replica.is_stopped()) else { return };
-        let found = self
-            .replica
-            .store
-            .directory
-            .unknown_file_at(&want.path)
-            .await
-            .filter(|found| found.bytes == want.len);
-        let Some(found) = found.filter(|_| self.lacks(id)) else { return };
-        if self.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
-            return;
-        }
-        let is_taken = match self.replica.store.inventory.is_suspect(id) {
-            true => {
-                recovery::recognise_suspect(&self.replica.store, id).await.unwrap_or(false)
-                    || recovery::recognise_beside_pin(&self.replica.store, &want).await.unwrap_or(false)
-            }
-            false => self.replica.store.registration.pin(&want).await.is_ok(),
-        };
-        if !is_taken {
+        if !self.take_file_at_path(&want).await && !self.land_own_content(&want).await {
             return;
         }
         tracing::info!(shard = %self.replica.id, path = want.path.as_str(), "a file that no node served is back");
@@ -212,6 +195,26 @@ impl Replication {
             driver.forget(id);
         }
         if listed().is_some() { self.landed(id) } else { self.remove(id) }
+    }
+
+    /// Returns whether an unknown file under the path of a segment has become that segment.
+    async fn take_file_at_path(&self, want: &Want) -> bool {
+        let store = &self.replica.store;
+        let id = want.id;
+        let found = store.directory.unknown_file_at(&want.path).await;
+        let Some(found) = found.filter(|found| found.bytes == want.len && self.lacks(id)) else {
+            return false;
+        };
+        if self.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
+            return false;
+        }
+        match store.inventory.is_suspect(id) {
+            true => {
+                recovery::recognise_suspect(store, id).await.unwrap_or(false)
+                    || recovery::recognise_beside_pin(store, want).await.unwrap_or(false)
+            }
+            false => store.registration.pin(want).await.is_ok(),
+        }
     }
 
     fn file_problems(&self, driver: &Driver) -> Vec<Problem> {

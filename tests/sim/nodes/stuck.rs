@@ -239,6 +239,30 @@ fn slow_a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
     });
 }
 
+/// A small file was only ever fetched, and a large one looked for once. So nodes reported a file as lost or unavailable
+/// while they had its content under another name.
+#[test]
+fn a_file_that_no_node_serves_lands_from_a_sound_file_with_its_content() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let cluster = &mut found(seed)?;
+        let bytes = bytes_of("again", LARGE);
+        for path in ["first", "second"] {
+            cluster.seal_bytes(OTHER, SHARD, path.to_owned(), &bytes, false);
+            change(cluster, OTHER, vec![Change::register(path)], Durability::Committed)?;
+        }
+        cluster.go_on(secs(2))?;
+        assert!(cluster.sim.host(THIRD).disk.rot(&file(SHARD, "second"), 5, 1));
+        strand(cluster, &[vec!["again".to_owned()]], |cluster| cluster.kill(ORIGIN, secs(600)))?;
+        cluster.sim.partition(&[OTHER], &[THIRD]);
+        let has_it = |cluster: &mut Cluster| {
+            let content = |node| cluster.sim.host(node).disk.file(&file(SHARD, "again"));
+            [OTHER, THIRD].into_iter().all(|node| content(node).as_ref() == Some(&bytes))
+        };
+        assert!(cluster.until(secs(30), has_it)?);
+        Ok(())
+    });
+}
+
 /// The origin denied the segment, because it had not applied the entry. So the others advised to delete a sound file.
 #[cfg(feature = "all-tests")]
 #[test]

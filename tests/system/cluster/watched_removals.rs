@@ -1,6 +1,7 @@
 //! Tests the files that are removed from a watched directory, or overwritten there, while its node is stopped.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -146,9 +147,6 @@ fn slow_a_file_of_another_watcher_is_named_if_it_was_removed_or_overwritten_whil
 fn slow_a_file_that_goes_together_with_the_record_of_the_watcher_is_named() {
     let Place { root, .. } = &Place::new();
     let mut nodes = watched(root, 2, "");
-    // The watcher has registered the imported files once more.
-    let status = || support::binary::printed(&run_at(root, 1, &["status"]));
-    until("node 2 has these versions", || status().contains("complete on 2 of 2 nodes"));
     while_stopped(root, &mut nodes, |ours| {
         remove(&root.join("node-1"), &["registered-0000.json"]);
         remove(ours, &[&old(0)]);
@@ -158,6 +156,37 @@ fn slow_a_file_that_goes_together_with_the_record_of_the_watcher_is_named() {
     until("the file is back", || {
         has_segment(root, 1, &old(0), &content(0, 30_000)) && named(root).is_empty()
     });
+}
+
+/// The start gave the record of the later version to the earlier one, up to which it had replayed the log. The node
+/// then did not know the later version's pin, reported the file as lost, and stayed unready.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_file_that_was_registered_again_just_before_a_kill_comes_back_from_its_pin() {
+    let Place { root, .. } = &Place::new();
+    let mut nodes = watched(root, 2, "");
+    // The watcher has registered the imported files once more.
+    let status = || support::binary::printed(&run_at(root, 1, &["status"]));
+    until("node 2 has these versions", || status().contains("complete on 2 of 2 nodes"));
+    let inventory = segments(root, 1).with_file_name(".ringway").join("inventory");
+    until("node 1 has recorded them", || {
+        let records = fs::read(&inventory).expect("there");
+        records.windows(old(0).len()).filter(|bytes| *bytes == old(0).as_bytes()).count() >= 2
+    });
+    let inode = || fs::metadata(segments(root, 1).join(old(0))).ok().map(|found| found.ino());
+    let pinned = inode();
+    nodes.iter_mut().for_each(Running::kill);
+    remove(&root.join("node-1"), &["registered-0000.json"]);
+    (1..=2).for_each(|node| remove(&segments(root, node), &[&old(0)]));
+    let pins = segments(root, 2).with_file_name(".ringway").join("pins");
+    fs::remove_dir_all(&pins).and_then(|()| fs::create_dir(&pins)).expect("emptied");
+    let _nodes = [start(root, 1), start(root, 2)];
+    until("the nodes are ready", || is_ready(root, 1) && is_ready(root, 2));
+    until("the file is named", || named(root) == [old(0)]);
+    steer(root, &["deletions", "discard"]);
+    until("the file is back", || (1..=2).all(|node| has_segment(root, node, &old(0), &content(0, 30_000))));
+    assert_eq!(inode(), pinned, "the file is a copy");
 }
 
 /// After `cp -p` or `tar -x`, the node put the old content back, and the user's into the quarantine.

@@ -4,7 +4,10 @@
 //! draft. Content is *awaited* while the manifest has an object with its root that is not held here. Such content gets
 //! a durable pin before it loses its name.
 
+use std::collections::BTreeSet;
+
 use crate::base::digest::{ChunkList, TreeHasher, VerifiedChunks};
+use crate::base::ids::SegmentId;
 use crate::base::limits::CHUNK_BYTES;
 use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
@@ -56,6 +59,46 @@ pub async fn stage_from_content(store: &Store, want: &Want) -> Result<Option<Lan
         && let Some(landing) = Box::pin(copy_draft(store, want)).await?
     {
         return Ok(Some(landing));
+    }
+    unread.map_or(Ok(None), Err)
+}
+
+/// Stages a segment as a copy of the first of these segments whose file or pin proves sound on the disk. Returns `None`
+/// if there is none. The copy shares no inode, so the source may be an engine's file, or have the segment's own path.
+///
+/// # Errors
+/// A file may have the content, but cannot be read or staged now.
+pub async fn stage_copy(
+    store: &Store,
+    want: &Want,
+    sources: &[SegmentId],
+) -> Result<Option<Landing>, LinkError> {
+    let mut tried = BTreeSet::new();
+    // The repair of the segment checks its own file again, and keeps it if it is sound.
+    let own = store.inventory.table().known(want.id).map(|(record, _)| record.clone());
+    if let Some(record) = own
+        && let Ok(Some((file, _))) = store.files.open_record(&record, false).await
+    {
+        tried.extend(file.stat().await.ok().map(|stat| stat.inode));
+    }
+    let mut unread = None;
+    for id in sources {
+        let verified = async {
+            let source =
+                open_version_to_share(store, SegmentVersion { id: *id, root: want.root }, want).await?;
+            let Some(source) = source.filter(|source| tried.insert(source.identity.inode)) else {
+                return Ok(None);
+            };
+            let source = Source { may_link: false, is_put: false, ..source }.uncached().await?;
+            digested(store, want, &source).await.map(|chunks| Some((chunks, source)))
+        };
+        match verified.await {
+            Ok(Some((chunks, source))) => {
+                return Ok(Some(stage_source(store, want, chunks, source).await?.0));
+            }
+            Ok(None) | Err(ReadError::Damaged { .. }) => {}
+            Err(error) => unread = Some(error.into()),
+        }
     }
     unread.map_or(Ok(None), Err)
 }

@@ -7,7 +7,7 @@ mod links;
 mod repair;
 pub(super) mod share;
 
-pub use handover::{pin_from_content, stage_from_content};
+pub use handover::{pin_from_content, stage_copy, stage_from_content};
 pub use links::{Link, land_by_links};
 pub(crate) use repair::{OtherFile, SoundFile, check_other_file, give_up_shareable};
 pub use share::{link_existing, link_spare, spare};
