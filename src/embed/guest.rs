@@ -223,7 +223,8 @@ impl GuestCore {
         };
         let guest = Guest::new(core, usize::from(index), slice);
         let own = parts.cores[usize::from(index)].clone();
-        let handing_over = handing_over.map(|until_done| (until_done, parts.cores.to_vec(), Arc::clone(&parts.duties)));
+        let handing_over =
+            handing_over.map(|until_done| (until_done, parts.cores.to_vec(), Arc::clone(&parts.duties)));
         // The hand-over needs all cores, so none stops before the first one is done with it.
         let stopping = async move {
             sign.raised().await;

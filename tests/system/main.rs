@@ -22,6 +22,7 @@ mod cluster;
 mod doctor;
 mod examples;
 mod guides;
+mod journal;
 mod log;
 mod parquet;
 mod pull;

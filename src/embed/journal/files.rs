@@ -51,7 +51,12 @@ impl JournalFiles {
         Ok(Self { checkpoint, files: Arc::new(files) })
     }
 
-    async fn open(&self, view: &View, file: SegmentInfo, skip: usize) -> Result<(String, CheckedFile), Failure> {
+    async fn open(
+        &self,
+        view: &View,
+        file: SegmentInfo,
+        skip: usize,
+    ) -> Result<(String, CheckedFile), Failure> {
         let name = file.path[skip..].to_owned();
         if let Some(open) = self.get(&name).filter(|open| open.info().id == file.id) {
             return Ok((name, open.clone()));

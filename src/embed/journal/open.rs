@@ -44,7 +44,8 @@ impl Journal {
             check_level(&handle).await?;
             if !has_lease {
                 let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-                let set = engine.admin().set_shard_lease(shard, LeaseKind::Writer, rule, options.open_timeout);
+                let set =
+                    engine.admin().set_shard_lease(shard, LeaseKind::Writer, rule, options.open_timeout);
                 set.await.map_err(without_lease)?;
             }
             let log = LogFiles { shard: handle, name: format!("{name}/wal") };

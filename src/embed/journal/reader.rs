@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use parking_lot::Mutex;
 
-use crate::base::ids::Nanos;
+use crate::base::ids::{LogIndex, Nanos};
 use crate::embed::log::{End, LogFiles};
 use crate::shard::types::log::LogError;
 use crate::shard::types::reply::{Replier, Reply, reply};
@@ -33,8 +33,8 @@ type Question = Shared<BoxFuture<'static, Result<End, LogError>>>;
 
 #[derive(Default)]
 struct Progress {
-    /// State that the engine has applied. `None` before its first files.
-    applied: Option<End>,
+    /// State that the engine has applied, with the generation of its shard. `None` before its first files.
+    applied: Option<(End, LogIndex)>,
     waiting: Vec<(End, Replier<Result<(), LogError>>)>,
     is_closed: bool,
 }
@@ -64,9 +64,9 @@ impl JournalReader {
     }
 
     /// Notes the state that the engine has applied.
-    pub(super) fn advance(&self, applied: End) {
+    pub(super) fn advance(&self, applied: End, generation: LogIndex) {
         let mut progress = self.0.progress.lock();
-        progress.applied = Some(applied);
+        progress.applied = Some((applied, generation));
         let reached = Vec::from_iter(progress.waiting.extract_if(.., |(due, _)| applied.includes(due)));
         drop(progress);
         reached.into_iter().for_each(|(_, replier)| replier.answer(Ok(())));
@@ -105,7 +105,10 @@ impl Inner {
     /// Returns a reply that comes when the engine has applied a state, or `None` if it has.
     fn wait_for(&self, due: End) -> Option<Reply<(), LogError>> {
         let mut progress = self.progress.lock();
-        if progress.applied.is_some_and(|applied| applied.includes(&due)) {
+        // After a recovery, the engine may be ahead of the log, and lack its new records.
+        let generation = self.log.shard.admin().generation();
+        progress.is_closed |= progress.applied.is_some_and(|(_, own)| own != generation);
+        if !progress.is_closed && progress.applied.is_some_and(|(applied, _)| applied.includes(&due)) {
             return None;
         }
         let (replier, applied) = reply();

@@ -12,8 +12,8 @@ use super::reader::JournalReader;
 use super::watch::{Sight, watch};
 use super::work::{Failure, Work};
 use super::writer::JournalWriter;
-use crate::base::ids::{LogIndex, Nanos};
-use crate::embed::log::{End, Log, LogFiles, LogReader};
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::embed::log::{Checkpoint, End, Log, LogFiles, LogReader};
 use crate::handles::engine::Engine;
 use crate::shard::types::log::{LogError, LogOptions, LogPosition, LogRecord};
 use crate::shard::types::reply::{NoAnswer, Reply};
@@ -52,6 +52,10 @@ pub struct Journal {
     given: Option<(JournalFiles, LogIndex)>,
     /// Whether the next record has to wait for the present files.
     needs_files: bool,
+    /// Last commit that this node has made or given to its engine. No step has files from before it.
+    known_commit: Option<SegmentId>,
+    /// Error of the last read if it has found the log trimmed, which a commit must have done.
+    trimmed: Option<LogError>,
     seen: Sight,
     role: Role,
     watching: Work<Sight>,
@@ -96,6 +100,8 @@ impl Journal {
             records: follow(&log, LogPosition::START),
             given: None,
             needs_files: true,
+            known_commit: None,
+            trimmed: None,
             seen: Sight::default(),
             role: Role::Follows,
             watching: Work::new(&engine),
@@ -136,8 +142,8 @@ impl Journal {
     /// Acts on the next news. Returns a step if that gives one.
     async fn advance(&mut self) -> Result<Option<JournalStep>, LogError> {
         self.check_generation()?;
-        if let Some(applied) = self.applied() {
-            self.reader.advance(applied);
+        if let Some((applied, (_, generation))) = self.applied().zip(self.given.as_ref()) {
+            self.reader.advance(applied, *generation);
         }
         if let Some(writer) = self.update_role() {
             return Ok(Some(JournalStep::Lead(writer)));
@@ -178,7 +184,11 @@ impl Journal {
     }
 
     fn check_generation(&self) -> Result<(), LogError> {
-        if self.given.as_ref().is_none_or(|(_, generation)| *generation == self.log.shard.admin().generation()) {
+        if self
+            .given
+            .as_ref()
+            .is_none_or(|(_, generation)| *generation == self.log.shard.admin().generation())
+        {
             return Ok(());
         }
         self.reader.close();
@@ -192,13 +202,18 @@ impl Journal {
         let applied = self.applied().unwrap_or_default();
         let due = End { position: log.opened_at, commit: log.last_commit().id };
         // An engine that has just committed must not choose its next work from the files before that.
-        self.needs_files |= applied.commit < due.commit;
+        self.known_commit = self.known_commit.max(due.commit);
+        self.needs_files |= applied.commit < self.known_commit;
         if log.ended().is_some() {
             self.set_role(Role::Follows);
         } else if matches!(self.role, Role::Replays(_)) && !self.needs_files && applied.includes(&due) {
             let log = Arc::clone(log);
             self.role = Role::Leads(Arc::clone(&log));
-            return Some(JournalWriter { log, shard: self.log.shard.clone(), prefix: Arc::clone(&self.prefix) });
+            return Some(JournalWriter {
+                log,
+                shard: self.log.shard.clone(),
+                prefix: Arc::clone(&self.prefix),
+            });
         }
         None
     }
@@ -222,8 +237,24 @@ impl Journal {
         });
         let present = given.as_ref().map(|(files, _)| files);
         if self.needs_files || present.and_then(|files| files.checkpoint.id) < seen.commit {
-            let load = || present.cloned().unwrap_or_default().reload(log.clone(), prefix.to_string());
-            self.loading.begin(engine, load);
+            let known = self.known_commit;
+            self.loading.begin(engine, || {
+                let loaded = present.cloned().unwrap_or_default().reload(log.clone(), prefix.to_string());
+                let trimmed = self.trimmed.take();
+                let path = Checkpoint::path(log);
+                async move {
+                    let files = loaded.await?;
+                    // The files are current, so only a change from outside can have taken a commit away.
+                    let why = format!("{path:?} was deleted; restore it from the trash");
+                    match trimmed.filter(|_| files.checkpoint.id.is_none()) {
+                        Some(trimmed) => Err(Failure::Lasting(trimmed)),
+                        None if files.checkpoint.id < known => {
+                            Err(Failure::Lasting(LogError::Refused { why }))
+                        }
+                        None => Ok(files),
+                    }
+                }
+            });
         }
         if !seen.has_lease {
             self.opening.give_up();
@@ -257,6 +288,11 @@ impl Journal {
 
     /// Goes on after these files. Returns them unless the engine has them.
     fn install(&mut self, files: JournalFiles) -> Option<JournalFiles> {
+        // The call may have begun before a commit of this node.
+        if files.checkpoint.id < self.known_commit {
+            return None;
+        }
+        self.known_commit = files.checkpoint.id;
         self.needs_files = false;
         if self.given.as_ref().is_some_and(|(given, _)| given.checkpoint == files.checkpoint) {
             return None;
@@ -284,6 +320,7 @@ impl Journal {
         }
         self.needs_files = true;
         self.loading.fail(&error.to_string(), &self.log, "read its log");
+        self.trimmed = Some(error).filter(|error| matches!(error, LogError::Trimmed { .. }));
         Ok(())
     }
 

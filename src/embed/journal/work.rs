@@ -92,7 +92,8 @@ impl<T: Send + 'static> Work<T> {
     pub(super) fn fail(&mut self, why: &str, log: &LogFiles, aim: &str) {
         self.failures = self.failures.saturating_add(1);
         let remedy = "start the nodes that are down, and check the disk; the journal tries again";
-        let problem = Problem::new(ProblemKind::JournalWaits, format!("the journal cannot {aim}: {why}"), remedy);
+        let problem =
+            Problem::new(ProblemKind::JournalWaits, format!("the journal cannot {aim}: {why}"), remedy);
         self.reporter.set([problem.in_shard(log.shard.id()).at_path(&log.name)]);
     }
 

@@ -1,7 +1,7 @@
 //! Checkpoint of a log: the position up to which the files of its engine have the records.
 //!
-//! It is a label of an empty object in the log's folder, so views and backups have it together with these files. Each
-//! commit puts that object again, so its id also names the last commit.
+//! It is an object in the log's folder, so views and backups have it together with these files. A restore compares its
+//! content, and a node reads the same text in its label. Each commit puts it again, so its id names the last commit.
 
 use super::files::Files;
 use crate::base::ids::SegmentId;
@@ -50,7 +50,7 @@ impl Checkpoint {
             Some(id) => Condition::segment(&path, id),
             None => Condition::not_registered(&path),
         };
-        batch.require(is_same).put(path, Vec::new()).label(LABEL, position.to_string())
+        batch.require(is_same).put(path, position.to_string()).label(LABEL, position.to_string())
     }
 
     fn parse<'a>(

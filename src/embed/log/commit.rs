@@ -8,9 +8,9 @@
 
 use std::future::ready;
 use std::mem::take;
-use std::sync::Arc;
 
 use super::checkpoint::Checkpoint;
+use super::covering::{Awaited, Covering, Gap, Unanswered};
 use super::writer::{Log, Shared};
 use crate::base::ids::LogIndex;
 use crate::base::limits::{BACKOFF, BATCH_OPERATIONS_MAX};
@@ -32,32 +32,20 @@ use crate::uring::{Core, sleep};
 /// Number of times that a stream may miss a majority beside a live leader. Its holders may have given it up for good.
 const STREAM_FAILURES_MAX: u32 = 3;
 
+/// Reason why a commit may not cover its records.
+const GAP: &str = "an earlier commit has failed, and its records are in no file";
+
 /// Commits of one writer.
 pub(super) struct Commits {
     checkpoint: Checkpoint,
     /// Reply that ends with the last commit which has reached the core.
     last: Option<Reply<()>>,
-    /// Number of failed commits that were to cover records.
-    failures: u64,
+    unanswered: Unanswered,
 }
 
 impl Commits {
     pub(super) fn after(checkpoint: Checkpoint) -> Self {
-        Self { checkpoint, last: None, failures: 0 }
-    }
-}
-
-/// Commit that covers records. It counts as failed when it is dropped, unless it is done.
-struct Covering {
-    shared: Arc<Shared>,
-    /// Value of `Commits::failures` at the call.
-    failures: u64,
-    is_done: bool,
-}
-
-impl Drop for Covering {
-    fn drop(&mut self) {
-        self.shared.lock().commits.failures += u64::from(!self.is_done);
+        Self { checkpoint, last: None, unanswered: Unanswered::default() }
     }
 }
 
@@ -83,36 +71,21 @@ impl Log {
     /// # Errors
     /// After [`LogError::NotWriter`], [`LogError::Batch`], [`LogError::DiskFull`], [`LogError::Busy`] and
     /// [`LogError::Position`], nothing was changed. After any other error the writer has ended, and the checkpoint of
-    /// the next one tells. If a commit that covers records fails, so do those that wait behind it and cover more.
+    /// the next one tells.
+    ///
+    /// No checkpoint passes the records of a failed commit unnoticed: a commit with `covers` is refused if an earlier
+    /// such commit fails, and its reply was not awaited before this call. If that reply was dropped, the writer ends.
     pub fn commit(&self, mut batch: Batch) -> Reply<Committed, LogError> {
         let covers = batch.covers.take();
-        let failures = self.shared().lock().commits.failures;
-        let covering = covers.map(|_| Covering { shared: self.shared(), failures, is_done: false });
-        let mut batch = match self.check(batch, covers) {
-            Ok(batch) => batch,
-            Err(error) => return Reply::of(ready(Err(error))),
+        let (covering, awaited) = covers.map(|_| self.shared().lock().commits.unanswered.begin()).unzip();
+        let committed = match self.check(batch, covers) {
+            Ok(batch) => self.commit_in_turn(batch, covers, covering),
+            Err(error) => Reply::of(ready(Err(error))),
         };
-        // The checkpoint takes no room to speak of, and deletions have to go on with a full disk.
-        batch.uses_reserve = batch.contents.is_empty();
-        let shared = self.shared();
-        self.shared().files.on_core(move |_, shard, _| {
-            let (until_done, done) = reply::<(), NoAnswer>();
-            let earlier = shared.lock().commits.last.replace(done);
-            async move {
-                let _until_done = until_done;
-                let mut covering = covering;
-                if let Some(earlier) = earlier {
-                    let _ended = earlier.await;
-                }
-                let failures = shared.lock().commits.failures;
-                let committed = match covering.as_ref().is_some_and(|own| own.failures != failures) {
-                    true => Err(refused("an earlier commit has failed, and its records are in no file")),
-                    false => Commit::new(&shard, &shared, &batch, covers).run().await,
-                };
-                covering.iter_mut().for_each(|own| own.is_done = committed.is_ok());
-                shard.objects.remove_private(take(&mut batch.contents)).await;
-                committed
-            }
+        Reply::of(async move {
+            let committed = committed.await;
+            awaited.into_iter().for_each(Awaited::see);
+            committed
         })
     }
 
@@ -124,6 +97,40 @@ impl Log {
 
     pub(crate) fn last_commit(&self) -> Checkpoint {
         self.shared().lock().commits.checkpoint
+    }
+
+    fn commit_in_turn(
+        &self,
+        mut batch: Batch,
+        covers: Option<LogPosition>,
+        covering: Option<Covering>,
+    ) -> Reply<Committed, LogError> {
+        // The checkpoint takes no room to speak of, and deletions have to go on with a full disk.
+        batch.uses_reserve = batch.contents.is_empty();
+        let shared = self.shared();
+        self.shared().files.on_core(move |_, shard, _| {
+            let (until_done, done) = reply::<(), NoAnswer>();
+            let earlier = shared.lock().commits.last.replace(done);
+            async move {
+                let _until_done = until_done;
+                if let Some(earlier) = earlier {
+                    let _ended = earlier.await;
+                }
+                let commit = Commit::new(&shard, &shared, &batch, covers);
+                let committed = match covering.as_ref().and_then(Covering::gap) {
+                    Some(Gap::Told) => Err(refused(GAP)),
+                    Some(Gap::Untold) => {
+                        let why = format!("{GAP}; its reply was dropped, so open the log again");
+                        Err(commit.end(LogError::Refused { why }))
+                    }
+                    None => commit.run().await,
+                };
+                drop(commit);
+                covering.iter().filter(|_| committed.is_ok()).for_each(Covering::succeed);
+                shard.objects.remove_private(take(&mut batch.contents)).await;
+                committed
+            }
+        })
     }
 
     fn check(&self, batch: Batch, covers: Option<LogPosition>) -> Result<Batch, LogError> {
@@ -145,12 +152,17 @@ impl Log {
 }
 
 impl<'a> Commit<'a> {
-    fn new(shard: &'a shard::Shard, shared: &'a Shared, batch: &'a Batch, covers: Option<LogPosition>) -> Self {
+    fn new(
+        shard: &'a shard::Shard,
+        shared: &'a Shared,
+        batch: &'a Batch,
+        covers: Option<LogPosition>,
+    ) -> Self {
         let call = hex::encode(Core::current().random::<16>());
         Self { shard, shared, batch, covers, call, reporter: shard.replica.problems.reporter() }
     }
 
-    async fn run(self) -> Result<Committed, LogError> {
+    async fn run(&self) -> Result<Committed, LogError> {
         if !self.shard.replica.has_new_formats() {
             check_level(&self.shared.files.shard).await?;
         }
@@ -166,7 +178,11 @@ impl<'a> Commit<'a> {
             stream_failures += u32::from(has_streams && matches!(error, ChangeError::NoMajority { .. }));
             // The file has ended in a rotation, or the writer has yet to learn whether it was replaced.
             let is_outdated = error == ChangeError::refused(Refusal::Outdated);
-            if !(is_outdated || error.is_retryable()) || stream_failures == STREAM_FAILURES_MAX {
+            // The loss of the writer lease ends the writer in a moment. That of the compactor's only ends the session.
+            let has_lost_right = matches!(error, ChangeError::NotHolder { .. }) && !self.batch.compacts;
+            if !(is_outdated || has_lost_right || error.is_retryable())
+                || stream_failures == STREAM_FAILURES_MAX
+            {
                 return Err(self.give_up(error));
             }
             self.report(&error);
@@ -191,7 +207,10 @@ impl<'a> Commit<'a> {
         };
         let position = self.covers.unwrap_or_default().max(before.position);
         let batch = before.replace(files, self.batch.with_contents(contents), position);
-        let mut batch = self.with_trim(batch, position).once(format!("{}-{number}", self.call)).attempt_of(&self.call, number);
+        let mut batch = self
+            .with_trim(batch, position)
+            .once(format!("{}-{number}", self.call))
+            .attempt_of(&self.call, number);
         batch.writer = Some(epoch?);
         let outline = batch.with_contents(Vec::new());
         let since = self.shard.replica.manifest().applied();
@@ -252,14 +271,15 @@ impl<'a> Commit<'a> {
     /// Returns the error of a commit whose last attempt has failed for good.
     fn give_up(&self, error: ChangeError) -> LogError {
         let own_condition = self.batch.conditions.len();
-        if matches!(error, ChangeError::ConditionFailed { condition, .. } if condition as usize == own_condition) {
+        if matches!(error, ChangeError::ConditionFailed { condition, .. } if condition as usize == own_condition)
+        {
             let listing = self.shared.files.listing(&self.shard.replica.manifest());
             let epoch = listing.growing.into_values().max().unwrap_or_default();
             self.end(TailError::Superseded { epoch }.into())
         } else if matches!(error, ChangeError::Stopped | ChangeError::Elsewhere(_)) {
             self.end(error.into())
-        } else if matches!(error, ChangeError::NotHolder { .. } | ChangeError::DiskFull { .. }) {
-            error.into()
+        } else if matches!(error, ChangeError::DiskFull { .. }) {
+            LogError::DiskFull
         } else {
             LogError::Batch(Box::new(error))
         }

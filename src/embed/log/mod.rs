@@ -6,11 +6,13 @@
 //! - `open` fences the earlier writers, and finds the file in which the log goes on.
 //! - `rotate` is the writer's task on the shard's core. It begins the next file, and seals the last one.
 //! - `commit` applies a batch for the present writer only. The same entry stores the `checkpoint`, and trims.
+//!   `covering` keeps a checkpoint from passing a failed commit.
 //! - `reader` verifies records, and has damaged copies repaired. `end` finds out how far it has to read.
 //! - `files` lists and trims the files, and takes work to the shard's core.
 
 mod checkpoint;
 mod commit;
+mod covering;
 mod end;
 mod feed;
 mod files;

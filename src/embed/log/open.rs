@@ -68,7 +68,8 @@ async fn open(
     // Records may be lost with the consent of an operator. Later ones must not get positions that count as covered.
     let covered = checkpoint.position;
     let last = last.max(checkpoint.id.map_or(0, |_| covered.file));
-    let mut covered_bytes = shard.replica.manifest().by_path(&files.path(covered.file)).map_or(0, |file| file.bytes);
+    let mut covered_bytes =
+        shard.replica.manifest().by_path(&files.path(covered.file)).map_or(0, |file| file.bytes);
     let mut ended = Vec::new();
     let mut present = None::<(LogPosition, Tail)>;
     for (number, tail) in tails {

@@ -53,7 +53,8 @@ impl Shard {
 
 impl LogReader {
     pub(super) fn new(files: Files, at: LogPosition, end: Option<LogPosition>) -> Self {
-        let request = Request { at, is_reached: false, end, due: None, tells_files: false, reader: String::new() };
+        let request =
+            Request { at, is_reached: false, end, due: None, tells_files: false, reader: String::new() };
         Self { files, request, records: Vec::new(), taken: 0 }
     }
 

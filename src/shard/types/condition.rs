@@ -60,7 +60,9 @@ impl Condition {
     pub(super) fn path_mut(&mut self) -> Option<&mut String> {
         match self {
             Self::Unchanged { .. } => None,
-            Self::Segment { path, .. } | Self::Registered { path } | Self::NotRegistered { path } => Some(path),
+            Self::Segment { path, .. } | Self::Registered { path } | Self::NotRegistered { path } => {
+                Some(path)
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Logs on real nodes in one process: appends, rotation, trims, and changes of the writer.
 
+mod commits;
 mod damage;
 mod kills;
 

@@ -24,7 +24,9 @@ pub(crate) enum Handed {
 /// Hands those of these leases over that are automatic and this node's. Returns whether the cluster has any lease.
 pub(crate) async fn hand_leases_over(control: &Control, which: Handed) -> bool {
     let leases = own_leases(control, &control.group.state(), which);
-    let asked = leases.into_iter().map(|id| change_duties(control, DutyChange::HandOver(id, None), HAND_OVER_TIMEOUT));
+    let asked = leases
+        .into_iter()
+        .map(|id| change_duties(control, DutyChange::HandOver(id, None), HAND_OVER_TIMEOUT));
     for error in join_all(asked).await.into_iter().filter_map(Result::err) {
         tracing::info!("the next holder gets the lease when this node is silent: {error}");
     }

@@ -1,0 +1,172 @@
+//! Journals beside failures, full disks and backups.
+
+use std::time::Duration;
+
+use ringway::admin::backup::{BackupOptions, Backups, RestoreOptions};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
+use ringway::growing_rules::log_path;
+use ringway::status::ProblemKind;
+use ringway::testing::TestCluster;
+use ringway::{Batch, JournalWriter, LogError, NodeId, ShardId};
+use support::wait::{PATIENCE, until, until_some};
+
+use super::list::{List, leader, lease_lasts};
+
+fn append(writer: &JournalWriter, numbers: std::ops::Range<u32>) {
+    for number in numbers {
+        writer.append(&number.to_le_bytes()).wait().expect("a majority runs");
+    }
+}
+
+fn waits(cluster: &TestCluster, node: usize, text: &str) -> bool {
+    let problems = cluster.engine(node).problems();
+    problems.iter().any(|one| one.kind == ProblemKind::JournalWaits && one.message.contains(text))
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_was_cut_off_reads_nothing_stale_and_gets_files_for_the_trimmed_records() {
+    let cluster = TestCluster::new(3);
+    lease_lasts(&cluster, Duration::from_secs(10));
+    let options = List::options().calls_within(Duration::from_secs(8));
+    let mut lists = Vec::from_iter((1..=3).map(|node| List::open(cluster.engine(node), options)));
+    let (first, old) = leader(&lists);
+    append(&old, 0..5);
+    let stalled = lists[first].flush_of(&old);
+    cluster.cut_off(first + 1);
+    let late = old.commit(stalled);
+    let away = lists.remove(first);
+    let (next, writer) = leader(&lists);
+    for round in 0..3 {
+        append(&writer, 5 + 20 * round..25 + 20 * round);
+        writer.commit(lists[next].flush_of(&writer)).wait().expect("it leads");
+    }
+    append(&writer, 65..70);
+    assert_eq!(away.current(), Err(LogError::TimedOut));
+    cluster.heal();
+    assert!(matches!(late.wait(), Err(LogError::NotWriter { .. })));
+    until("the node is current", || away.current().is_ok());
+    assert_eq!((away.current(), away.file_count()), (Ok(Vec::from_iter(0..70)), 3));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_journal_outlives_a_lost_disk_and_rot_and_returns_from_a_backup() {
+    let mut cluster = TestCluster::new(3);
+    let mut lists = List::on_all(&cluster);
+    let (first, writer) = leader(&lists);
+    append(&writer, 0..30);
+    writer.commit(lists[first].flush_of(&writer)).wait().expect("it leads");
+    append(&writer, 30..40);
+    let due = Ok(Vec::from_iter(0..40));
+    lists.iter().for_each(|list| assert_eq!(list.current(), due));
+
+    cluster.wipe(first + 1);
+    cluster.restart(first + 1);
+    cluster.wait_ready();
+    lists[first] = List::open(cluster.engine(first + 1), List::options());
+    assert_eq!(lists[first].current(), due);
+    cluster.damage(first + 1, "db/files/0000", 17);
+    assert_eq!(lists[first].current(), due);
+
+    let dir = tempfile::tempdir().expect("a directory");
+    Backups::create(dir.path(), cluster.engine(2), &BackupOptions::default()).expect("a backup");
+    drop(cluster);
+    let cluster = TestCluster::new(3);
+    let backups = Backups::open(dir.path()).expect("it has a backup");
+    backups.restore(cluster.engine(1), &RestoreOptions::default()).expect("the cluster is empty");
+    let lists = List::on_all(&cluster);
+    let (at, writer) = leader(&lists);
+    append(&writer, 40..50);
+    writer.commit(lists[at].flush_of(&writer)).wait().expect("it leads");
+    lists.iter().for_each(|list| assert_eq!(list.current(), Ok(Vec::from_iter(0..50))));
+
+    // Another checkpoint must not count as that of the backup.
+    let options = RestoreOptions::default().paths(["db/wal/ringlog-checkpoint"]);
+    let again = backups.restore(cluster.engine(at + 1), &options);
+    assert!(format!("{again:?}").contains("Occupied"), "{again:?}");
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_on_full_disks_a_journal_reads_and_deletes_and_then_goes_on() {
+    let cluster = TestCluster::new(3);
+    let lists = List::on_all(&cluster);
+    let (at, writer) = leader(&lists);
+    append(&writer, 0..5);
+    writer.commit(lists[at].flush_of(&writer)).wait().expect("it leads");
+    writer.commit(Batch::new().put("empty", "")).wait().expect("it leads");
+    (1..=3).for_each(|node| cluster.fill_disk(node, 0));
+    let large = || writer.commit(Batch::new().put("large", vec![0; 4 << 20])).wait().map(drop);
+    assert_eq!(large(), Err(LogError::DiskFull));
+    writer.commit(Batch::new().delete("empty")).wait().expect("a deletion needs no room");
+    for list in &lists {
+        assert_eq!((list.current(), list.file_count()), (Ok(Vec::from_iter(0..5)), 1));
+    }
+    (1..=3).for_each(|node| cluster.empty_disk(node));
+    until("there is room", || large().is_ok());
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_journal_without_a_writer_says_why() {
+    let cluster = TestCluster::new(3);
+    let list = List::open(cluster.engine(1), List::options());
+    let admin = cluster.engine(1).admin();
+    until("node 2 has the lease", || {
+        admin.hand_shard_lease_over(ShardId(0), LeaseKind::Writer, Some(NodeId(2)), PATIENCE).wait().is_ok()
+    });
+    until("the holder is named", || waits(&cluster, 1, "node 2 holds the writer lease"));
+    let lists = [list, List::open(cluster.engine(2), List::options())];
+    assert_eq!(leader(&lists).0, 1);
+    until("the problem ends", || !waits(&cluster, 1, ""));
+    admin
+        .set_shard_lease(ShardId(0), LeaseKind::Writer, LeaseRule::default(), PATIENCE)
+        .wait()
+        .expect("all run");
+    until("the lease is named", || waits(&cluster, 1, "lease is off"));
+}
+
+#[test]
+fn a_deleted_checkpoint_is_an_error_and_no_empty_journal() {
+    let cluster = TestCluster::new(1);
+    lease_lasts(&cluster, PATIENCE);
+    let lists = [List::open(cluster.engine(1), List::options())];
+    let (_, writer) = leader(&lists);
+    let first_file = || cluster.shard(1).get(log_path("db/wal", 1).as_str()).wait();
+    append(&writer, 0..30);
+    until("the first file is sealed", || first_file().is_ok());
+    append(&writer, 30..31);
+    writer.commit(lists[0].flush_of(&writer)).wait().expect("it leads");
+    assert!(first_file().is_err());
+    cluster.shard(1).commit(Batch::new().delete("db/wal/ringlog-checkpoint")).wait().expect("it leads");
+    let ended = List::open(cluster.engine(1), List::options()).ended();
+    assert!(matches!(ended, Err(LogError::Trimmed { .. })), "{ended:?}");
+}
+
+/// The move of the compactor lease ended a commit with `NotWriter`, although the writer went on.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_compactor_lease_on_another_node_ends_no_writer() {
+    let cluster = TestCluster::new(3);
+    let lists = List::on_all(&cluster);
+    let (at, writer) = leader(&lists);
+    let admin = cluster.engine(1).admin();
+    let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
+    admin.set_lease(LeaseKind::Compactor, rule, PATIENCE).wait().expect("all run");
+    let other = (at + 1) % 3 + 1;
+    until("another node compacts", || {
+        let _handed =
+            admin.hand_lease_over(LeaseKind::Compactor, Some(NodeId(other as u64)), PATIENCE).wait();
+        cluster.shard(other).admin().compactor().is_some()
+    });
+    let refused = || writer.commit(Batch::new().put("merged", "").compaction()).wait().err();
+    let refusal = until_some("the writer knows the compactor", refused);
+    assert!(matches!(refusal, LogError::Batch(_)), "{refusal:?}");
+    writer.commit(Batch::new().put("merged", "")).wait().expect("the writer goes on");
+}
