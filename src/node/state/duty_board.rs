@@ -164,6 +164,11 @@ impl DutyBoard {
         Self { is_simulated: true, ..Self::default() }
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.is_simulated
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }

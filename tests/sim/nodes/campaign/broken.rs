@@ -97,6 +97,7 @@ faults! {
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
+    slow_a_follower_that_takes_itself_for_current_is_found: "journal", LogEndUnasked, 1, [WriterLease, Journal];
     slow_a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 3, [];
     slow_an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 22, [Kill];

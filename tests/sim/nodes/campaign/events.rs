@@ -176,6 +176,7 @@ impl Run {
         self.openings.retain(|opening| opening.path != path);
         if path == LOG {
             self.logs.close();
+            self.journals.close();
         }
         self.abandoned.insert(path, until);
     }

@@ -13,6 +13,7 @@ use crate::nodes::ledger::{Task, Wish, file};
 use crate::nodes::millis;
 
 use super::growing::SHARD;
+use super::growing::journals::JOURNAL;
 use super::growing::logs::LOG;
 use super::plan::{FEATURES, Item, TRUSTING_ONE_CLOCK, event_kinds};
 use super::run::Run;
@@ -69,8 +70,8 @@ impl Run {
         let grows = |is_log: bool| {
             let mut machines =
                 shards().filter(|shard| shard.id() == SHARD).map(|shard| shard.group().machine());
-            machines
-                .any(|state| state.borrow().all_growing().any(|file| file.path.starts_with(LOG) == is_log))
+            let is_it = |path: &str| path.starts_with(LOG) == is_log && !path.starts_with(JOURNAL);
+            machines.any(|state| state.borrow().all_growing().any(|file| is_it(&file.path)))
         };
         let wishes = |is_it: &dyn Fn(&Task, &Wish) -> bool| {
             cluster.ledger.tasks.iter().any(|task| task.wishes.iter().any(|wish| is_it(task, wish)))
@@ -81,13 +82,14 @@ impl Run {
                 disk.absolute(file(task.shard, wish.path()).as_bytes()).map(|inode| disk.stat(inode).bytes);
             matches!(wish, Wish::Put { .. }) && bytes.is_ok_and(|bytes| bytes <= INLINE_FILE_BYTES_MAX)
         };
-        let uses: [(Item, &dyn Fn() -> bool); 17] = [
+        let uses: [(Item, &dyn Fn() -> bool); 18] = [
             (Item::Copies, &|| self.is_placed()),
             (Item::Zones, &|| self.is_placed()),
             (Item::WriterLease, &|| is_leased(LeaseKind::Writer)),
             (Item::CompactorLease, &|| is_leased(LeaseKind::Compactor)),
             (Item::Growing, &|| grows(false)),
             (Item::Log, &|| grows(true)),
+            (Item::Journal, &|| self.journals.is_written()),
             (Item::SmallFiles, &|| wishes(&is_small)),
             (Item::Updates, &|| wishes(&|_, wish| matches!(wish, Wish::Put { update: true, .. }))),
             (Item::Sleep, &|| shards().any(|shard| shard.group().is_asleep())),

@@ -55,7 +55,9 @@ items! {
         /// Operators restore the objects of a backup through any node, beside the clients of objects.
         Restores,
         /// The clock of one node is days off, and jumps before each event.
-        WrongClock;
+        WrongClock,
+        /// Every holder runs an engine on a `Journal`, whose writers stall before their commits.
+        Journal;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -136,6 +138,7 @@ impl Item {
             (is_placed, Self::Copies),
             (grows, Self::Growing),
             (self == Self::Join, Self::Leave),
+            (self == Self::Journal, Self::WriterLease),
         ];
         needs.into_iter().find_map(|(is_needed, item)| is_needed.then_some(item))
     }
@@ -195,6 +198,7 @@ impl Plan {
         items.extend((Rng::new(seed ^ 0x5704).below(6) == 0).then_some(Item::Store));
         items.extend((Rng::new(seed ^ 0xb0c7).below(5) == 0).then_some(Item::Buckets));
         items.extend((Rng::new(seed ^ 0x5407).below(5) == 0).then_some(Item::Shortage));
+        items.extend((Rng::new(seed ^ 0x70a1).below(3) > 0).then_some(Item::Journal));
         let mut own = Rng::new(seed ^ 0xd4af);
         items.extend(
             OF_OBJECTS.into_iter().filter_map(|(item, percent)| (own.below(100) < percent).then_some(item)),

@@ -28,6 +28,7 @@ use super::commands::Orders;
 use super::copies::Copies;
 use super::faults::Span;
 use super::growing::engines::{Opening, Writer};
+use super::growing::journals::Journals;
 use super::growing::ledger::Ledger;
 use super::growing::logs::Logs;
 use super::growing::readers::Reader;
@@ -91,6 +92,7 @@ pub struct Run {
     pub writers: Vec<Writer>,
     pub readers: Vec<Reader>,
     pub logs: Logs,
+    pub journals: Journals,
     /// Time until which no engine opens a growing file.
     pub abandoned: BTreeMap<&'static str, Nanos>,
     /// Whether engines delete the growing files that they have sealed.
@@ -181,6 +183,7 @@ impl Run {
             openings: Vec::new(),
             writers: Vec::new(),
             logs: Logs::new(),
+            journals: Journals::default(),
             abandoned: BTreeMap::new(),
             deletes: true,
             unconfirmed_cuts: 0,
@@ -257,6 +260,9 @@ impl Run {
             self.step_readers()?;
             if self.plan.has(Item::Log) {
                 self.step_log()?;
+            }
+            if self.plan.has(Item::Journal) {
+                self.step_journals()?;
             }
             let works = (self.rests_until..self.works_until).contains(&self.now());
             self.markers.iter_mut().try_for_each(|markers| markers.step(&mut self.cluster, works))?;

@@ -29,6 +29,11 @@ pub fn play(seed: u64, plan: Plan) -> (Run, Result<(), Found>) {
     (run, played.unwrap_or_else(|_| Err(found("a panic", "see above".to_owned()))))
 }
 
+/// Plays a seed that has found a fault. The journal would change its run.
+fn replay(seed: u64) -> Result<(), Found> {
+    play(seed, Plan::drawn(seed).only(|item| item != Item::Journal)).1
+}
+
 /// Returns a plan from which no single item can be left out without the checker falling silent.
 pub fn reduce(seed: u64, mut plan: Plan, checker: &str) -> Plan {
     loop {
@@ -152,7 +157,7 @@ fn slow_a_restore_goes_on_after_a_lack_of_descriptors() {
 #[test]
 #[ignore = "long tier"]
 fn long_a_node_that_gives_a_shard_up_deletes_the_files_of_unfinished_landings() {
-    assert_eq!(play(227, Plan::drawn(227)).1, Ok(()));
+    assert_eq!(replay(227), Ok(()));
 }
 
 /// A durable reader gets a gap, because the survivor of a recovery lacks bytes that no engine was told of.
@@ -160,7 +165,7 @@ fn long_a_node_that_gives_a_shard_up_deletes_the_files_of_unfinished_landings() 
 #[test]
 #[ignore = "long tier"]
 fn long_a_durable_reader_goes_back_after_a_recovery_without_its_majority() {
-    assert_eq!(play(1_221_075, Plan::drawn(1_221_075)).1, Ok(()));
+    assert_eq!(replay(1_221_075), Ok(()));
 }
 
 /// A node whose groups had just opened again started an engine on an outdated cut, under a lease that had moved.
@@ -168,7 +173,7 @@ fn long_a_durable_reader_goes_back_after_a_recovery_without_its_majority() {
 #[test]
 #[ignore = "long tier"]
 fn long_no_engine_starts_on_a_cut_that_the_next_writer_has_replaced() {
-    assert_eq!(play(810_181, Plan::drawn(810_181)).1, Ok(()));
+    assert_eq!(replay(810_181), Ok(()));
 }
 
 /// A sealed file had landed without its record, and was deleted. The next growing file of that name began with it.
@@ -176,7 +181,7 @@ fn long_no_engine_starts_on_a_cut_that_the_next_writer_has_replaced() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_does_not_begin_with_a_deleted_one_that_has_landed_without_a_record() {
-    assert_eq!(play(830_233, Plan::drawn(830_233)).1, Ok(()));
+    assert_eq!(replay(830_233), Ok(()));
 }
 
 /// A damaged version stayed for good on a node that gave its shard up, and no erasure reached it.
@@ -184,7 +189,7 @@ fn slow_a_growing_file_does_not_begin_with_a_deleted_one_that_has_landed_without
 #[test]
 #[ignore = "long tier"]
 fn long_a_damaged_version_leaves_a_node_that_gives_its_shard_up() {
-    assert_eq!(play(830_045, Plan::drawn(830_045)).1, Ok(()));
+    assert_eq!(replay(830_045), Ok(()));
 }
 
 /// The empty folders of the objects stayed on a node that had an engine, and gave the shard up.
@@ -192,7 +197,7 @@ fn long_a_damaged_version_leaves_a_node_that_gives_its_shard_up() {
 #[test]
 #[ignore = "long tier"]
 fn long_objects_take_their_folders_from_a_node_that_gives_their_shard_up() {
-    assert_eq!(play(910_057, Plan::drawn(910_057)).1, Ok(()));
+    assert_eq!(replay(910_057), Ok(()));
 }
 
 #[cfg(feature = "all-tests")]

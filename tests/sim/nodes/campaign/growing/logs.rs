@@ -233,7 +233,7 @@ impl Run {
     }
 
     /// Fails for an error that no fault of the campaign may cause.
-    fn log_error(&self, process: Process, error: &LogError) -> Result<(), Found> {
+    pub(super) fn log_error(&self, process: Process, error: &LogError) -> Result<(), Found> {
         self.tell(format_args!("{process:?} log: {error}"));
         let is_loss =
             matches!(error, LogError::Trimmed { .. } | LogError::Position { .. } | LogError::Damaged { .. });

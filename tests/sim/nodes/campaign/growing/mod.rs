@@ -2,11 +2,12 @@
 //!
 //! - `engines` open, append to, cut, seal, remove and delete files. Several race for each file.
 //! - `readers` follow the files.
-//! - `logs` has the engines, the readers and the checker of a `Log`.
+//! - `logs` has the engines, the readers and the checker of a `Log`, and `journals` those of a `Journal`.
 //! - `ledger` knows which bytes each file must have. It has the checkers of safety.
 //! - `settle` has the checkers for the time after the last fault.
 
 pub mod engines;
+pub mod journals;
 pub mod ledger;
 pub mod logs;
 pub mod readers;

@@ -1,6 +1,7 @@
 //! Checkers of growing files for the time after the last fault.
 
 use ringway::NodeId;
+use ringway::growing_rules::log_path;
 use ringway::status::{Problem, ProblemKind, TailStatus};
 
 use crate::nodes::campaign::plan::Item;
@@ -9,6 +10,7 @@ use crate::nodes::checks::Found;
 use crate::nodes::tails::{file_at, found, tails_folder};
 
 use super::SHARD;
+use super::journals::JOURNAL;
 use super::ledger::{Listing, bytes_of};
 use super::logs::LOG;
 
@@ -36,8 +38,21 @@ impl Run {
             let open = open.or((run.plan.has(Item::Log) && run.logs.last() == last).then_some(LOG));
             Ok(open.map(|path| found("opens", format!("no engine can open {path} and go on"))))
         })?;
+        if self.plan.has(Item::Journal) {
+            self.settle_journal()?;
+        }
         self.paths().into_iter().chain([LOG]).for_each(|path| self.abandon(path, FOREVER));
         self.soon(|run| Ok(run.other_content()?.or(run.ended_copy()?)))
+    }
+
+    /// Checks that the journal takes a further commit, and that every holder then reads all of it.
+    fn settle_journal(&mut self) -> Result<(), Found> {
+        let before = self.journals.commits;
+        self.soon(|run| {
+            Ok((run.journals.commits == before).then(|| found("journal", "no writer commits".to_owned())))
+        })?;
+        let due = self.journals.last;
+        self.soon(|run| Ok(run.journals.unread(&run.cluster.holders(SHARD), due)))
     }
 
     /// Returns the sealed files, each with the node whose engine owns it.
@@ -61,8 +76,13 @@ impl Run {
 
     /// Finds a holder that lacks acknowledged bytes of a growing file.
     pub fn lacking_copy(&mut self) -> Result<Option<Found>, Found> {
-        for path in self.growing().into_iter().filter(|path| path.starts_with(LOG)) {
-            let due = self.logs.due(&path);
+        for path in self.growing() {
+            let last = self.journals.last;
+            let due = match path.starts_with(LOG) {
+                true => self.logs.due(&path),
+                false if path == log_path(&format!("{JOURNAL}/wal"), last.file) => last.offset,
+                false => 0,
+            };
             for node in self.cluster.holders(SHARD).into_iter().filter(|_| due > 0) {
                 let listed = self.listed_on(node)?.into_iter().find(|tail| tail.path == path);
                 if listed.as_ref().is_none_or(|tail| tail.durable < due) {
