@@ -7,6 +7,8 @@
 
 #[path = "guest/cluster.rs"]
 mod cluster;
+#[path = "kv/scene.rs"]
+mod scene;
 
 use std::path::Path;
 use std::time::Duration;
@@ -53,6 +55,7 @@ async fn application(nodes: Vec<GuestNode>) -> Result<(), Failure> {
     }
 
     cluster::keep(&engines, write, read).await?;
+    scene::play(&engines).await?;
 
     engines.into_iter().for_each(Engine::shut_down);
     for core in cores {

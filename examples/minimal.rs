@@ -1,8 +1,8 @@
-//! One node with a file, a log and a reader: `cargo run --example minimal`.
+//! A storage engine with a log and tables: `cargo run --example minimal`.
 
-use std::time::Duration;
+use std::io::Write;
 
-use ringway::{Engine, LogOptions, LogPosition, NodeId, ShardId, block_on};
+use ringway::{Batch, Engine, JournalFiles, JournalStep, LogRecord, NodeId, block_on};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let engine = Engine::builder()
@@ -11,15 +11,28 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .node(NodeId(1), "127.0.0.1:0".parse()?) // `.member(id, address)` names each other node
         .root(std::env::temp_dir().join("ringway-minimal"))
         .start()?;
-    let shard = engine.shard(ShardId(0))?;
 
-    // Each answer means that a majority has the bytes on disk. In a runtime, `.await` replaces `.wait()`.
-    shard.put("tables/17.sst", "a table").wait()?;
-    let log = shard.open_log("wal", LogOptions::default()).wait()?;
-    log.append(b"a record").wait()?;
-
-    let table = shard.get("tables/17.sst").wait()?.read(..).wait()?; // on any node
-    let record = block_on(shard.follow_log("wal", LogPosition::START).next(Duration::from_secs(30)))?;
-    println!("{}, {}", str::from_utf8(&table)?, str::from_utf8(&record.ok_or("no record")?.bytes)?);
+    let mut journal = engine.journal("db").wait()?; // in a runtime, `.await` replaces `wait` and `block_on`
+    let mut tables = JournalFiles::default();
+    let mut rows = Vec::<LogRecord>::new();
+    while let Some(step) = block_on(journal.next())? {
+        match step {
+            JournalStep::Files(files) => {
+                rows.retain(|row| row.position > files.checkpoint());
+                tables = files;
+            }
+            JournalStep::Record(row) => rows.push(row),
+            JournalStep::Lead(writer) => {
+                println!("tables: {}, rows after them: {}", tables.len(), rows.len());
+                if let Some(last) = rows.last().map(|row| row.position) {
+                    let mut table = writer.create();
+                    rows.iter().try_for_each(|row| table.write_all(&row.bytes))?;
+                    writer.commit(Batch::new().put(format!("{last}.sst"), &table).covers(last)).wait()?;
+                }
+                writer.append(b"a row").wait()?; // a majority has it on disk
+                break;
+            }
+        }
+    }
     Ok(())
 }

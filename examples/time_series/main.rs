@@ -6,29 +6,35 @@
 //!
 //! Nodes 1 and 2 can write, and node 3 reads. Ringway chooses one of the writers as the primary, and the other one
 //! stands by. After a third of the time the program kills the primary. The standby continues the series, and the killed
-//! node comes back as its standby. The reader checks that no point is missing and that none is there twice.
+//! node comes back as its standby. Every node checks that no point is missing and that none is there twice.
 //!
 //! Each step also waits for the one before, so a slow machine runs longer than it was told. The processes tell each
 //! other their progress in small files.
 
 use std::error::Error;
 use std::fs;
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
-use ringway::admin::duties::{Duty, LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::admin::duties::{Duty, PlanChange};
 use ringway::admin::{new_cluster_id, new_secret};
-use ringway::{Engine, LogIndex, NodeId, Shard, ShardId, View, ViewError};
+use ringway::{
+    Batch, Engine, Journal, JournalStep, JournalWriter, LogOptions, LogRecord, NodeId, ShardId, block_on,
+};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Number of points in a block, which is one segment.
-const BLOCK_POINTS: u64 = 100;
+/// Number of points that are appended together.
+const ROUND_POINTS: u64 = 100;
+/// Number of points from which on they go into a block, which is one file.
+const BLOCK_POINTS: usize = 1000;
 /// Bytes of a point: its number, and its time in microseconds since 1970.
 const POINT_BYTES: usize = 16;
-/// Pause between two blocks.
+/// Pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Time after which a wait counts as a hang.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -139,102 +145,142 @@ fn run_node(node: &str, dir: &Path, addresses: &str) -> Result<(), Failure> {
         };
     }
     let engine = builder.start()?;
-    let shard = engine.shard(ShardId(0))?.within(PATIENCE);
     if number == 1 && is_new {
-        set_duties(&engine)?;
+        // Node 3 only reads, and node 1 is the first primary.
+        engine.admin().plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait()?;
+        engine.admin().plan_member(NodeId(1), PlanChange::Priority(200), PATIENCE).wait()?;
+        fs::write(dir.join("planned"), "")?;
     }
-    match number {
-        3 => read_series(&shard, dir)?,
-        _ => write_series(&engine, &shard, number, dir)?,
+    until("the nodes get no duties", || dir.join("planned").exists().then_some(()))?;
+    let journal =
+        Journal::open(&engine, ShardId(0), "series", LogOptions::default().calls_within(PATIENCE)).wait()?;
+    let series = Mutex::new(Series::default());
+    std::thread::scope(|scope| {
+        let following = scope.spawn(|| follow(journal, &series, number));
+        let worked = work(&series, number, dir);
+        engine.shut_down();
+        worked.and(following.join().expect("the thread does not panic"))
+    })
+}
+
+/// State of the series on one node.
+#[derive(Default)]
+struct Series {
+    /// Number of the last point in a block.
+    in_blocks: u64,
+    /// Later points, each in a record of its own.
+    recent: Vec<LogRecord>,
+    /// Writer of this node, with the number of its next point.
+    writer: Option<(JournalWriter, u64)>,
+    /// Time of the last step, and the longest wait for one.
+    last_step: Option<Instant>,
+    longest_wait: Duration,
+}
+
+impl Series {
+    fn last_point(&self) -> u64 {
+        self.in_blocks + self.recent.len() as u64
+    }
+}
+
+/// Applies the steps until the node stops. Checks that the series has every point up to its last one, once.
+fn follow(mut journal: Journal, series: &Mutex<Series>, node: u64) -> Result<(), Failure> {
+    while let Some(step) = block_on(journal.next())? {
+        let mut series = series.lock().expect("no thread has panicked");
+        let wait = series.last_step.replace(Instant::now()).map(|last| last.elapsed());
+        series.longest_wait = series.longest_wait.max(wait.unwrap_or_default());
+        match step {
+            JournalStep::Files(blocks) => {
+                series.recent.retain(|point| point.position > blocks.checkpoint());
+                series.in_blocks = 0;
+                for block in blocks.values() {
+                    let mut points = vec![0; block.info().bytes as usize];
+                    block.read_at(&mut points, 0)?;
+                    series.in_blocks = check(&points, series.in_blocks)?;
+                }
+            }
+            JournalStep::Record(point) => {
+                check(&point.bytes, series.last_point())?;
+                series.recent.push(point);
+            }
+            JournalStep::Lead(writer) => {
+                let next = series.last_point() + 1;
+                println!("node {node} is the primary and writes from point {next} on");
+                series.writer = Some((writer, next));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that these points follow the one with a number. Returns the number of the last one.
+fn check(points: &[u8], before: u64) -> Result<u64, Failure> {
+    points.chunks(POINT_BYTES).try_fold(before, |last, point| {
+        match point.starts_with(&(last + 1).to_le_bytes()) {
+            true => Ok(last + 1),
+            false => Err(format!("the series has a gap or a repetition after point {last}").into()),
+        }
+    })
+}
+
+/// Writes while this node is the primary. Ends when the series has the point in the file `stop`, on all nodes.
+fn work(series: &Mutex<Series>, node: u64, dir: &Path) -> Result<(), Failure> {
+    let lock = || series.lock().expect("no thread has panicked");
+    let written = dir.join(format!("written-{node}"));
+    while point_in(&dir.join("stop")).is_none_or(|last| lock().last_point() < last) {
+        let writer = lock().writer.take();
+        if let Some((writer, next)) = writer {
+            // A failed append may be in the log or not. The next writer knows, so this one ends here.
+            match write(&writer, next, &lock) {
+                Ok(last) => {
+                    lock().writer.get_or_insert((writer, last + 1));
+                    if !written.exists() {
+                        fs::write(&written, last.to_string())?;
+                    }
+                }
+                Err(error) if writer.ended().is_some() => println!("node {node} is a standby: {error}"),
+                Err(error) => return Err(error),
+            }
+        }
+        std::thread::sleep(PAUSE);
+    }
+    if node == 3 {
+        let series = lock();
+        println!(
+            "read {} points; the longest wait for one was {:.1?}",
+            series.last_point(),
+            series.longest_wait
+        );
     }
     // The others may still need this node.
     fs::write(dir.join(format!("done-{node}")), "")?;
     let all_done = || (1..=3).all(|node| dir.join(format!("done-{node}")).exists());
-    until("another node does not end", || all_done().then_some(()))?;
-    engine.shut_down();
-    Ok(())
+    until("another node does not end", || all_done().then_some(()))
 }
 
-/// Makes node 3 a reader, lets node 1 be the first primary, and switches the writer lease on.
-fn set_duties(engine: &Engine) -> Result<(), Failure> {
-    engine.admin().plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait()?;
-    engine.admin().plan_member(NodeId(1), PlanChange::Priority(200), PATIENCE).wait()?;
-    let automatic = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-    engine.admin().set_lease(LeaseKind::Writer, automatic, PATIENCE).wait()?;
-    Ok(())
-}
-
-/// Writes blocks of points while this node is the primary. A new primary continues the series of the one before.
-fn write_series(engine: &Engine, shard: &Shard, node: u64, dir: &Path) -> Result<(), Failure> {
-    let (mut present, mut next, written) = (None, 1, dir.join(format!("written-{node}")));
-    while !dir.join("stop").exists() {
-        let Some(epoch) = engine.primary_writer() else {
-            present = None;
-            std::thread::sleep(PAUSE);
-            continue;
-        };
-        if present != Some(epoch) {
-            next = last_point(shard)? + 1;
-            present = Some(epoch);
-            println!("node {node} is the primary and writes from point {next} on");
-        }
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_micros() as u64;
-        let points = (next..next + BLOCK_POINTS).flat_map(|number| [number, now]);
-        let block: Vec<u8> = points.flat_map(u64::to_le_bytes).collect();
-        // A majority has the bytes before a block counts, so the block survives the loss of this node.
-        match shard.put(format!("{next:012}.points"), block).wait() {
-            Ok(_) => {
-                next += BLOCK_POINTS;
-                if !written.exists() {
-                    fs::write(&written, (next - 1).to_string())?;
-                }
-            }
-            // Another node may be the primary now, or the block may be registered after all. The manifest knows it.
-            Err(_) => present = None,
-        }
-        std::thread::sleep(PAUSE);
+/// Appends some points, and moves the recent ones into a block if they are many. Returns the last number.
+///
+/// The steps may not have brought the last block yet. A block of the same name then takes its place.
+fn write<'a>(
+    writer: &JournalWriter,
+    next: u64,
+    lock: &impl Fn() -> MutexGuard<'a, Series>,
+) -> Result<u64, Failure> {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_micros() as u64;
+    let append = |number: u64| writer.append([number, now].map(u64::to_le_bytes).as_flattened());
+    for append in Vec::from_iter((next..next + ROUND_POINTS).map(append)) {
+        append.wait()?;
     }
-    Ok(())
-}
-
-/// Returns the last point of the series. A new primary knows all that earlier ones have registered.
-fn last_point(shard: &Shard) -> Result<u64, Failure> {
-    let Some(block) = shard.list("").all().wait()?.pop() else { return Ok(0) };
-    Ok(block.path.trim_end_matches(".points").parse::<u64>()? + BLOCK_POINTS - 1)
-}
-
-/// Reads each new view, and checks that it has every point up to its last one, once. Ends when it has read the point in
-/// the file `stop`.
-fn read_series(shard: &Shard, dir: &Path) -> Result<(), Failure> {
-    let (mut next, mut count, mut read) = (LogIndex(0), 0, 0);
-    let (mut last_new, mut longest) = (None::<Instant>, Duration::ZERO);
-    while point_in(&dir.join("stop")).is_none_or(|last| (count as u64) < last) {
-        // A view comes when something has changed, so the last one may come long before the end.
-        let view = match shard.view_from(next, PAUSE).wait() {
-            Err(ViewError::NotReadable { .. }) => continue,
-            view => view?,
-        };
-        next = LogIndex(view.index().0 + 1);
-        let points = read_view(&view)?;
-        if !points.iter().copied().eq(1..=points.len() as u64) {
-            return Err(format!("version {} lacks points, or has some twice", view.index()).into());
-        }
-        if points.len() > count {
-            longest = longest.max(last_new.map_or(Duration::ZERO, |last| last.elapsed()));
-            last_new = Some(Instant::now());
-        }
-        (count, read) = (points.len(), read + 1);
+    let (first, recent) = {
+        let series = lock();
+        (series.in_blocks + 1, series.recent.clone())
+    };
+    if let Some(last) = recent.last().filter(|_| recent.len() >= BLOCK_POINTS) {
+        let mut block = writer.create();
+        recent.iter().try_for_each(|point| block.write_all(&point.bytes))?;
+        writer
+            .commit(Batch::new().put(format!("{first:012}.points"), &block).covers(last.position))
+            .wait()?;
     }
-    println!("read {count} points in {read} views; the longest wait for new points was {longest:.1?}");
-    Ok(())
-}
-
-fn read_view(view: &View) -> Result<Vec<u64>, Failure> {
-    let mut points = Vec::new();
-    for block in view.list("").all().wait()? {
-        let content = view.get(block.id).wait()?.read(..).wait()?;
-        let numbers = content.as_chunks::<POINT_BYTES>().0.iter().filter_map(|point| point.first_chunk());
-        points.extend(numbers.map(|number| u64::from_le_bytes(*number)));
-    }
-    Ok(points)
+    Ok(next + ROUND_POINTS - 1)
 }

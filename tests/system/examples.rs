@@ -49,25 +49,27 @@ fn slow_a_standby_continues_the_series_of_a_killed_primary() {
     });
 }
 
-/// The writer of a log stops. The next one replays every record, and a third node follows both.
+/// The example checks the values that its third node reads.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_example_of_a_log_goes_on_after_its_first_writer() {
-    let told = run("wal", &[]);
-    assert_eq!((number(&told, "replayed "), number(&told, "followed ")), (Some(100), Some(110)));
+fn slow_the_key_value_engine_goes_on_after_its_first_writer() {
+    let told = run("kv", &[]);
+    assert_eq!(number(&told, "wrote "), Some(5000));
+    assert!(told.contains("read the latest values"), "{told}");
 }
 
 #[test]
-fn the_program_of_the_embedding_page_has_25_lines_at_most_and_runs_twice() {
+fn the_engine_of_the_embedding_page_finds_its_rows_and_tables_again() {
     let program = include_str!("../../examples/minimal.rs");
-    assert!(program.lines().count() <= 25);
+    assert!(program.lines().count() <= 40);
     assert!(include_str!("../../docs/embedding.md").contains(program));
     let dir = tempfile::tempdir().expect("a directory");
-    for _ in 0..2 {
+    for (tables, rows) in [(0, 0), (0, 1), (1, 1)] {
         let done =
             Command::new(built("examples/minimal")).env("TMPDIR", dir.path()).output().expect("it runs");
-        assert_eq!(done.stdout, b"a table, a record\n", "{}", String::from_utf8_lossy(&done.stderr));
+        let told = format!("tables: {tables}, rows after them: {rows}\n");
+        assert_eq!(done.stdout, told.as_bytes(), "{}", String::from_utf8_lossy(&done.stderr));
     }
 }
 

@@ -15,7 +15,7 @@ mod types;
 use documented::Documented;
 use types::Document;
 
-const NAMES_MAX: usize = 68;
+const NAMES_MAX: usize = 74;
 const SHARD_METHODS_MAX: usize = 21;
 const JSON: [&str; 5] = ["-Z", "unstable-options", "--output-format", "json", "--document-hidden-items"];
 

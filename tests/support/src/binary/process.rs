@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
 use crate::wait::until_some;
 
-/// Returns the path of a file that cargo has built with the profile of this test, such as `examples/wal`.
+/// Returns the path of a file that cargo has built with the profile of this test, such as `examples/kv`.
 ///
 /// Cargo builds no examples for `--test NAME` or a filter, so a file that is older than its sources is refused.
 #[track_caller]
