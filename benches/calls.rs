@@ -5,55 +5,28 @@
 //! append and a put are answered when two nodes have flushed them. The first line of the output describes the machine.
 
 use std::error::Error;
-use std::fmt::Debug;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use criterion::measurement::WallTime;
-use criterion::{BenchmarkGroup, BenchmarkId, Criterion, SamplingMode, Throughput};
-use futures_util::{StreamExt, TryStreamExt, future, stream};
+use criterion::Criterion;
 use ring::digest::{SHA256, digest};
-use ringway::{Engine, LogOptions, Shard, ShardId, block_on};
+use ringway::{Engine, LogOptions, Shard, ShardId};
+
+use timing::{group, in_flight, write_durably};
 
 mod cluster;
 mod led;
 mod machine;
+mod timing;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Numbers of calls in flight.
-const DEPTHS: [usize; 2] = [1, 64];
 const RECORD_BYTES: usize = 256;
 /// Sizes of an object that travels in an entry of the log, and of one that travels as a file.
 const OBJECT_BYTES: [usize; 2] = [4 << 10, 128 << 10];
-
-fn group(criterion: &mut Criterion, name: String) -> BenchmarkGroup<'_, WallTime> {
-    let mut group = criterion.benchmark_group(name);
-    group.sample_size(10).sampling_mode(SamplingMode::Flat).throughput(Throughput::Elements(1));
-    group.warm_up_time(Duration::from_secs(1)).measurement_time(Duration::from_secs(2));
-    group
-}
-
-/// Measures a call with each number of calls in flight.
-fn in_flight<F, T, E>(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, mut call: impl FnMut() -> F)
-where
-    F: Future<Output = Result<T, E>>,
-    E: Debug,
-{
-    for depth in DEPTHS {
-        group.bench_function(BenchmarkId::new(format!("{name}, at a time"), depth), |bench| {
-            bench.iter_custom(|count| {
-                let began = Instant::now();
-                let answers = stream::iter(0..count).map(|_| call()).buffer_unordered(depth);
-                block_on(answers.try_for_each(|_| future::ready(Ok(())))).expect("all nodes run");
-                began.elapsed()
-            });
-        });
-    }
-}
 
 fn appends(criterion: &mut Criterion, leader: &Shard, plain: &Path) -> Result<(), Failure> {
     let record = cluster::noise(0, RECORD_BYTES);
@@ -81,7 +54,7 @@ fn puts(criterion: &mut Criterion, leader: &Shard, plain: &Path, bytes: usize) {
     group.bench_function("baseline write, fdatasync, rename and fsync", |bench| {
         bench.iter(|| {
             let (name, content) = next();
-            write_durably(plain, &name, &content).expect("a sound disk");
+            write_durably(plain, &name, |file| file.write_all(&content)).expect("a sound disk");
         });
     });
     in_flight(&mut group, "leader", || {
@@ -89,15 +62,6 @@ fn puts(criterion: &mut Criterion, leader: &Shard, plain: &Path, bytes: usize) {
         leader.put(name, content)
     });
     group.finish();
-}
-
-fn write_durably(folder: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    let staged = folder.join("staged");
-    let mut file = File::create(&staged)?;
-    file.write_all(content)?;
-    file.sync_data()?;
-    fs::rename(staged, folder.join(name))?;
-    File::open(folder)?.sync_all()
 }
 
 /// Measures the look-up and the verified read of one object that each node has.
