@@ -182,8 +182,9 @@ impl Object {
     pub fn open_checked(&self) -> Reply<CheckedFile, LocateError> {
         let object = self.clone();
         Reply::of(async move {
-            let segment = object.open_segment().await?;
+            // In this order, no descriptor is held while a request waits for its turn.
             let blocks = object.digests().await?;
+            let segment = object.open_segment().await?;
             Ok(CheckedFile::new(
                 segment,
                 object.got.info.clone(),

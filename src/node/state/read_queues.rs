@@ -7,12 +7,13 @@ use std::panic::RefUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 use super::core_node::CoreNode;
 use crate::base::ids::Nanos;
 use crate::shard::replica::{Turn, Turns};
-use crate::uring::{MailReceiver, MailSender, mailbox, timeout};
+use crate::uring::{Core, MailReceiver, MailSender, Priority, mailbox, timeout};
 
 /// Reads that wait for one core. A further one is refused as busy.
 const WAITING_MAX: usize = 1 << 20;
@@ -63,13 +64,21 @@ impl ReadQueues {
 pub(crate) async fn serve_reads(node: &Rc<CoreNode>, mut reads: MailReceiver<Read>) {
     let mut turns = Rc::new(Turns::new(RUNNING_MAX));
     while let Some(read) = reads.receive().await {
-        let turn = match timeout(STALL, turns.take()).await.ok() {
+        let turn = match turns.take().now_or_never() {
             Some(turn) => turn,
-            None => {
-                turns = Rc::new(Turns::new(RUNNING_MAX));
-                turns.take().await
-            }
+            None => wait_for_turn(&mut turns).await,
         };
         read(node, turn);
     }
+}
+
+/// Waits until a read has finished, or replaces the turns if all of them are stuck.
+async fn wait_for_turn(turns: &mut Rc<Turns>) -> Turn {
+    // A read that has not run yet is not stuck. More reads would only slow an overloaded core down further.
+    Core::current().spawn(Priority::Bulk, async {}).await;
+    if let Ok(turn) = timeout(STALL, turns.take()).await {
+        return turn;
+    }
+    *turns = Rc::new(Turns::new(RUNNING_MAX));
+    turns.take().await
 }

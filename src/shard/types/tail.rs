@@ -223,7 +223,7 @@ pub enum FollowError {
         why: String,
     },
     /// The node has stopped.
-    #[error("{}", super::reply::SHARD_STOPPED)]
+    #[error("the shard has stopped, or the last `Engine` was dropped")]
     Stopped,
     /// Too many requests wait for the node.
     #[error("the node is busy and has not taken the request; try again")]
