@@ -32,6 +32,9 @@ impl Shard {
     /// begins with every byte that an earlier writer, on any node, had made durable on enough replicas. Earlier writers
     /// are refused from then on.
     ///
+    /// The opening reads the file, and compares it with the other copies. A majority of equal copies mends the others.
+    /// Copies that differ without one make the call fail with [`TailError::Differs`].
+    ///
     /// If the writer lease is on, the call waits until this node holds it. The engine opens the tail before it reads or
     /// repairs the file. If it then cuts off the end, it calls [`Tail::cut`]. If the reply is dropped, no writer
     /// stays.
@@ -111,7 +114,8 @@ impl ShardAdmin<'_> {
 
     /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
     /// appends may then be lost. This ends the problem `growing_file_behind`. It also lets the voters change although
-    /// the new ones lack a file of an earlier version that is not adopted yet.
+    /// the new ones lack a file of an earlier version that is not adopted yet. Where copies differ without a majority,
+    /// that of the next writer holds, and the other bytes go to the quarantine.
     ///
     /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
     /// no member that answers has such a file.
@@ -207,8 +211,8 @@ impl Tail {
         })
     }
 
-    /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Flush the
-    /// file first, and call this before the next append. Readers that had read more are told.
+    /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. The call
+    /// makes the truncation durable. Call it before the next append. Readers that had read more are told.
     pub fn cut(&self, len: u64) -> Reply<TailPlace, TailError> {
         let (path, epoch) = self.id();
         self.shard.ask(async move |shard| Box::pin(shard.tails.truncate(&path, epoch, len)).await)
@@ -219,7 +223,8 @@ impl Tail {
     /// A repeated call is safe. The seal goes on if its reply or this value is dropped.
     ///
     /// The seal fails if a later writer has opened the file. It fails with [`ChangeError::NoLeader`] if no majority of
-    /// the voters gets every byte in time.
+    /// the voters gets every byte in time. It compares the copies first, as [`Shard::open_tail`] does. If they differ
+    /// without a majority, it fails, and the writer ends with [`TailError::Differs`].
     pub fn seal(&self, mut new: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         new.path.clone_from(&self.path);
         // The task holds the writer, so that the writer stays.

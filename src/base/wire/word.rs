@@ -123,6 +123,10 @@ words! {
         Majority = 7, "majority";
         /// Asks for a range of the copy, to repair a damaged one.
         Fetch = 12, "fetch";
+        /// Asks for the digest of a range of the copy. From level 20 on.
+        Digest = 13, "digest";
+        /// Replaces a range of the copy that other copies have outvoted. From level 20 on.
+        Replace = 14, "replace";
     }
 }
 

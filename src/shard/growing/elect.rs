@@ -21,7 +21,7 @@ use crate::store::segment::RelativePath;
 use crate::uring::{Core, deadline, timeout};
 
 /// Time for which replicas beyond the quorum may answer. They may have bytes that were never made durable.
-const LINGER: Nanos = Nanos::from_millis(50);
+pub(super) const LINGER: Nanos = Nanos::from_millis(50);
 /// Longest time for one answer of a replica.
 pub(super) const ANSWER: Nanos = Nanos::from_secs(2);
 
@@ -37,6 +37,8 @@ pub(super) struct Candidacy {
 pub(super) struct Best {
     pub(super) history: History,
     pub(super) stream: Option<Box<Stream>>,
+    /// Other nodes that have given their promises.
+    pub(super) answered: BTreeSet<NodeId>,
 }
 
 /// Reason why an election was not won.
@@ -114,8 +116,9 @@ impl Tails {
             self.go_on_without_quorum(tail, candidacy, &election)
                 .map_err(|error| Defeat { promised, error })?;
         }
+        let answered = streams.iter().map(|(node, _)| *node).collect();
         let stream = streams.into_iter().find(|(of, _)| *of == node).map(|(_, stream)| stream);
-        Ok(Best { history: history.clone(), stream })
+        Ok(Best { history: history.clone(), stream, answered })
     }
 
     /// Returns whether a majority of the voters has promised no later writer. A refusal is noted in `writing`.

@@ -7,19 +7,24 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::receive::{decode_begin, encode_begin};
+use super::compare::SPAN_BYTES;
+use super::receive::{Answer, decode_begin, encode_begin};
 use super::state::{AGAIN, Tails};
 use super::tail::Tail;
+use super::writing::Writing;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};
 use crate::base::log_target;
 use crate::base::problems::{Action, Problem, ProblemKind, advice};
-use crate::base::wire::{Body, Tail as Step, TailAnswer, TailStep};
+use crate::base::wire::{Body, Tail as Step, TailAnswer, TailReply, TailStep};
+use crate::net::transport::Stream;
 use crate::state::growing_rules::{History, Records, RecordsStop, is_log_file};
-use crate::uring::{Buffer, Priority, Task, sleep, timeout, yield_now};
+use crate::uring::{Buffer, Errno, Priority, Task, sleep, timeout, yield_now};
 
 /// Longest time for one answer of a member.
 const ANSWER: Nanos = Nanos::from_secs(2);
+/// Number of bytes of a backlog that are compared at a time. They stay in the page cache until they are sent.
+const COMPARED_BYTES: u64 = 4 * SPAN_BYTES;
 
 /// Copy of a log's file whose records are all sound.
 #[derive(Clone, Copy, Debug)]
@@ -47,11 +52,12 @@ pub enum LogUnchecked {
     Gone,
 }
 
-/// Bytes that a replica lacks when its stream begins. Those of a log are verified just before they are sent.
+/// Bytes that a replica lacks when its stream begins. They are verified or compared just before they are sent.
 pub(super) struct Backlog {
     tails: Rc<Tails>,
     tail: Rc<Tail>,
-    /// Offset up to which the records are verified.
+    replica: NodeId,
+    /// Offset up to which the bytes are verified or compared.
     sound: Cell<u64>,
     end: u64,
 }
@@ -85,6 +91,22 @@ impl Tails {
         read(&tail, step.at, usize::try_from(bytes).ok()?).await.filter(|_| !tail.is_gone.get())
     }
 
+    /// Writes sound bytes over damaged ones, durably. The caller has the turn.
+    pub(super) async fn overwrite(&self, tail: &Tail, at: u64, sound: &[u8]) -> Result<(), Errno> {
+        let file = tail.state.borrow().file.clone().ok_or(Errno::IO)?;
+        // The hasher may have read the damaged bytes.
+        tail.state.borrow_mut().hasher = None;
+        let written = file.write_at(Buffer::from_bytes(sound), 0..sound.len(), at).await.0;
+        tail.note("repaired", &written);
+        written.and(tail.flush().await)?;
+        // The flush has taken the place of one that the writer may wait for.
+        if let Some(writing) = tail.live_writer() {
+            self.count_own(tail, &writing);
+            tail.changed.notify();
+        }
+        Ok(())
+    }
+
     async fn check_copy(&self, tail: &Tail) -> Result<CheckedLog, LogUnchecked> {
         let mut history = tail.state.borrow().copy.history.clone();
         let mut from = 0;
@@ -102,8 +124,9 @@ impl Tails {
             }
             let _turn = tail.turn().await;
             let now = tail.state.borrow().copy.history.clone();
-            let file = tail.state.borrow().file.clone();
-            let file = file.filter(|_| !tail.is_gone.get()).ok_or(LogUnchecked::Gone)?;
+            if tail.is_gone.get() || tail.state.borrow().file.is_none() {
+                return Err(LogUnchecked::Gone);
+            }
             if now.common(&history) < history.len() {
                 (history, from, mended) = (now, 0, None); // A later writer has replaced bytes.
                 continue;
@@ -111,12 +134,8 @@ impl Tails {
             let Some(sound) = sound.filter(|_| mended != Some(at)) else {
                 return Err(self.report_damage(tail, at));
             };
-            // The hasher may have read the damaged bytes.
-            tail.state.borrow_mut().hasher = None;
-            let written = file.write_at(Buffer::from_bytes(&sound), 0..sound.len(), at).await.0;
-            tail.note("repaired", &written);
             let refused = |errno| LogUnchecked::Disk { why: format!("repairing {}: {errno}", tail.path) };
-            written.and(tail.flush().await).map_err(refused)?;
+            self.overwrite(tail, at, &sound).await.map_err(refused)?;
             tracing::warn!(
                 target: log_target::GROWING,
                 shard = %self.replica.id, path = %tail.path, offset = at,
@@ -155,16 +174,12 @@ impl Tails {
         let mut bytes = Vec::new();
         loop {
             let at = from + bytes.len() as u64;
-            let step =
-                Step { step: TailStep::Fetch, sync: false, epoch: 0, at, mark: 0, end, age: 0, bytes: begin };
-            stream.send(step).await.ok()?;
-            let message = timeout(ANSWER, stream.receive()).await.ok()?.ok()?;
-            let Body::TailReply(reply) = message.decode().ok()? else { return None };
+            let reply = ask_range(&mut stream, TailStep::Fetch, at..end, begin).await?;
             let is_within = (1..=end - at).contains(&(reply.bytes.len() as u64));
             if reply.answer != TailAnswer::Done || !is_within {
                 return None;
             }
-            bytes.extend_from_slice(reply.bytes);
+            bytes.extend_from_slice(&reply.bytes);
             match Records::of(&bytes) {
                 Records { len: 0, stop: RecordsStop::Damaged } => return None,
                 Records { len: 0, stop: RecordsStop::Short(_) } => {}
@@ -179,26 +194,64 @@ impl Tails {
 
 impl Backlog {
     /// Returns the bytes of a copy that follow the first `durable` ones of a replica.
-    pub(super) fn of(tails: &Rc<Tails>, tail: &Rc<Tail>, durable: u64) -> Self {
-        let end = if is_log_file(tail.path.as_str()) { tail.state.borrow().copy.history.len() } else { 0 };
-        Self { tails: Rc::clone(tails), tail: Rc::clone(tail), sound: Cell::new(durable), end }
+    pub(super) fn of(
+        tails: &Rc<Tails>,
+        tail: &Rc<Tail>,
+        writing: &Writing,
+        replica: NodeId,
+        durable: u64,
+    ) -> Self {
+        let end = if is_log_file(tail.path.as_str()) { tail.place().offset } else { writing.aged.get() };
+        Self { tails: Rc::clone(tails), tail: Rc::clone(tail), replica, sound: Cell::new(durable), end }
     }
 
-    /// Returns whether the bytes up to an offset may be sent. Damaged records are repaired first.
+    /// Returns whether the bytes up to an offset may be sent. Damaged ones are repaired first.
     pub(super) async fn may_send(&self, to: u64) -> bool {
         let to = to.min(self.end);
-        if self.sound.get() < to {
-            self.sound.set(Box::pin(scan(&self.tail, self.sound.get()..to, self.end)).await.0);
-        }
-        if self.sound.get() < to {
-            if !self.tails.spawn_check(&self.tail).await.unwrap_or(false) {
+        while self.sound.get() < to {
+            let checked = match is_log_file(self.tail.path.as_str()) {
+                true => Box::pin(self.verify(to)).await,
+                false => Box::pin(self.compare()).await,
+            };
+            let Some(sound) = checked else {
                 sleep(AGAIN).await;
                 return false;
-            }
-            self.sound.set(self.end);
+            };
+            self.sound.set(sound);
         }
         true
     }
+
+    /// Verifies the records up to an offset at least. Returns the end of the sound ones.
+    async fn verify(&self, to: u64) -> Option<u64> {
+        let (sound, _) = scan(&self.tail, self.sound.get()..to, self.end).await;
+        if sound >= to { Some(sound) } else { self.tails.spawn_check(&self.tail).await?.then_some(self.end) }
+    }
+
+    /// Compares the next bytes with the other copies. Returns their end.
+    async fn compare(&self) -> Option<u64> {
+        let end = self.end.min(self.sound.get() + COMPARED_BYTES);
+        self.tails.spawn_comparison(&self.tail, self.replica, self.sound.get()..end).await?.then_some(end)
+    }
+}
+
+/// Takes a step that names a range of a copy. Returns `None` if the member does not answer in time.
+pub(super) async fn ask_range(
+    stream: &mut Stream,
+    step: TailStep,
+    Range { start: at, end }: Range<u64>,
+    bytes: &[u8],
+) -> Option<Answer> {
+    let exchange = async {
+        stream.send(Step { step, sync: false, epoch: 0, at, mark: 0, end, age: 0, bytes }).await.ok()?;
+        stream.receive().await.ok()
+    };
+    let message = timeout(ANSWER, exchange).await.ok()??;
+    let Body::TailReply(TailReply { answer, epoch, received, durable, bytes }) = message.decode().ok()?
+    else {
+        return None;
+    };
+    Some(Answer { answer, epoch, received, durable, bytes: bytes.to_vec() })
 }
 
 /// Returns the offset up to which the records that begin in a range are sound, and whether the end mark is among them.
@@ -228,7 +281,8 @@ async fn scan(tail: &Tail, Range { start: mut at, end }: Range<u64>, len: u64) -
     (at, false)
 }
 
-async fn read(tail: &Tail, at: u64, bytes: usize) -> Option<Vec<u8>> {
+/// Returns bytes of a copy, if it can read all of them.
+pub(super) async fn read(tail: &Tail, at: u64, bytes: usize) -> Option<Vec<u8>> {
     let file = tail.state.borrow().file.clone().filter(|_| bytes > 0)?;
     let (count, buffer) = tail.read_at(&file, Buffer::heap(bytes), bytes, at).await;
     (count == Ok(bytes)).then(|| buffer.memory()[..bytes].to_vec())

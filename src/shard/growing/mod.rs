@@ -17,6 +17,7 @@
 //! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
 //! | `follow` | reads growing files, and the segments that they have become |
 //! | `mend` | verifies the records in the files of a log, and repairs them from other members |
+//! | `compare` | compares the copies of other files, and mends those that a majority outvotes |
 //! | `backup` | finds the ends up to which a backup reads the files |
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
 //! | `absent` | files of which this node has no copy |
@@ -26,6 +27,7 @@ mod absent;
 mod advanced;
 mod append;
 mod backup;
+mod compare;
 mod elect;
 mod end;
 mod entry;

@@ -56,7 +56,7 @@ impl Tails {
     /// gives up once `is_wanted` is false, so that it supersedes no later opening of the same engine.
     ///
     /// # Errors
-    /// This node may not write, the path is registered, or too few replicas have answered.
+    /// This node may not write, the path is registered, too few replicas have answered, or the copies differ.
     pub async fn open(
         self: &Rc<Self>,
         path: &str,
@@ -167,8 +167,8 @@ impl Tails {
         Ok(self.listed_copy(&file).await?.map(|tail| (tail, candidacy)))
     }
 
-    /// Completes this node's copy, gives it the engine's name unless there is no engine, and begins the epoch. Returns
-    /// `None` if another writer was faster.
+    /// Completes and compares this node's copy, gives it the engine's name unless there is no engine, and begins the
+    /// epoch. Returns `None` if another writer was faster, or a replica has fallen silent.
     pub(super) async fn take_over(
         self: &Rc<Self>,
         tail: &Rc<Tail>,
@@ -193,8 +193,13 @@ impl Tails {
                 store.removal.take_name(id, self.applied_to()).await.map_err(unopened)?;
             }
         }
+        let own = tail.common(&best.history);
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
+        }
+        match Box::pin(self.compare_opened(tail, &best, own)).await {
+            Err(TailError::NoQuorum { .. }) => return Ok(None),
+            compared => compared?,
         }
         let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
         if is_registered || tail.is_gone.get() || tail.id() != Some(claim.id) {

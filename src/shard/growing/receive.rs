@@ -150,20 +150,17 @@ impl Tails {
                 Some(following) => following.read(step.at).await,
                 None => Answer::refused(),
             },
-            TailStep::Fetch => match self.serve_range(step).await {
-                Some(bytes) => Answer { answer: TailAnswer::Done, bytes, ..Answer::refused() },
+            TailStep::Fetch => self.serve_range(step).await.map_or_else(Answer::refused, Answer::done),
+            TailStep::Digest => Box::pin(self.serve_digest(step)).await.unwrap_or_else(Answer::refused),
+            TailStep::Replace => match Box::pin(self.take_replacement(step)).await {
+                Some(()) => Answer::done(Vec::new()),
                 None => Answer::refused(),
             },
             TailStep::AcceptLoss => match std::str::from_utf8(step.bytes) {
-                Ok(path) if self.note_accepted_loss(path, step.epoch) => {
-                    Answer { answer: TailAnswer::Done, ..Answer::refused() }
-                }
+                Ok(path) if self.note_accepted_loss(path, step.epoch) => Answer::done(Vec::new()),
                 Ok(_) | Err(_) => Answer::refused(),
             },
-            TailStep::List => match self.encode_tails(step.bytes).await {
-                Some(bytes) => Answer { answer: TailAnswer::Done, bytes, ..Answer::refused() },
-                None => Answer::refused(),
-            },
+            TailStep::List => self.encode_tails(step.bytes).await.map_or_else(Answer::refused, Answer::done),
         }
     }
 
@@ -268,6 +265,7 @@ impl Tails {
             }
             state.heard = Some(Core::current().now());
         }
+        tail.end_dispute();
         tail.flush().await?;
         let is_hashed = tail.state.borrow().hasher.as_ref().is_some_and(|hasher| hasher.len() == received);
         if !is_hashed && !claim.is_completion {
@@ -333,6 +331,10 @@ impl Answer {
         let received = state.copy.history.len();
         let durable = state.durable;
         Self { answer, epoch: state.copy.promised.epoch, received, durable, bytes: Vec::new() }
+    }
+
+    pub(super) fn done(bytes: Vec<u8>) -> Self {
+        Self { answer: TailAnswer::Done, bytes, ..Self::refused() }
     }
 
     fn refused() -> Self {

@@ -21,7 +21,8 @@ impl Tails {
         }
     }
 
-    /// Notes that the engine has truncated its file, and begins a new generation.
+    /// Notes that the engine has truncated its file, and begins a new generation. The flush of the copy makes the
+    /// truncation durable before the record.
     ///
     /// # Errors
     /// This node no longer writes, or the disk refuses the record.

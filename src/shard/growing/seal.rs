@@ -77,7 +77,8 @@ impl Tails {
     /// Begins to seal the file `new.path`. Waits until a majority has all of it, for as long as replicas make progress.
     /// The other replicas get their last bytes meanwhile or afterwards.
     ///
-    /// Fails if this node no longer writes, the file has bytes that the engine has not given, or no majority answers.
+    /// Fails if this node no longer writes, the file has bytes that the engine has not given, no majority answers, or
+    /// the copies differ.
     pub(crate) async fn prepare_seal(
         self: &Rc<Self>,
         mut new: NewSegment,
@@ -130,13 +131,34 @@ impl Tails {
         tail.take_advance(&writing);
         writing.wanted.set(expected);
         tail.changed.notify();
+        self.until_sealable(&tail, &writing, expected, within).await?;
+        Box::pin(self.compare_sealed(&tail, &writing, within)).await?;
+        // The writer may have ended meanwhile, or have opened the file again.
+        self.until_sealable(&tail, &writing, expected, within).await?;
+        let history = tail.state.borrow().copy.history.clone();
+        if history.len() != expected {
+            return Err(TailError::Short { expected, found: history.len() });
+        }
+        let label = history.to_label();
+        let epoch = writing.claim.get().ballot.epoch;
+        Ok(Seal { tail, writing: held, history, label, epoch })
+    }
+
+    /// Waits until a majority has so many bytes from the latest writer, for as long as replicas make progress.
+    async fn until_sealable(
+        &self,
+        tail: &Tail,
+        writing: &Writing,
+        expected: u64,
+        within: Nanos,
+    ) -> Result<(), TailError> {
         let is_ready = || {
             let history = &tail.state.borrow().copy.history;
             let has_all =
                 history.len() >= expected && writing.progress.borrow().is_durable(history, expected, None);
             match writing.ended.borrow().clone() {
                 Some(why) => Some(Err(why)),
-                None => (has_all && self.has_last_opening(&tail, &writing)).then_some(Ok(())),
+                None => (has_all && self.has_last_opening(tail, writing)).then_some(Ok(())),
             }
         };
         let received = || {
@@ -145,7 +167,7 @@ impl Tails {
         let mut before = received();
         loop {
             match timeout(within, tail.changed.until(is_ready)).await {
-                Ok(ready) => break ready?,
+                Ok(ready) => return ready,
                 Err(_) if received() > before => before = received(),
                 Err(_) => {
                     let found =
@@ -154,13 +176,6 @@ impl Tails {
                 }
             }
         }
-        let history = tail.state.borrow().copy.history.clone();
-        if history.len() != expected {
-            return Err(TailError::Short { expected, found: history.len() });
-        }
-        let label = history.to_label();
-        let epoch = writing.claim.get().ballot.epoch;
-        Ok(Seal { tail, writing: held, history, label, epoch })
     }
 
     /// Returns the reason why a seal may not be proposed. The manifest decides by itself if this writer has registered

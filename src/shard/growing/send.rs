@@ -71,6 +71,9 @@ impl Tails {
                 send_all(&self, &tail, &writing, node, pacer, stream).await;
                 writing.progress.borrow_mut().note_lost(node);
             }
+            if writing.progress.borrow().term() == term {
+                writing.reached.borrow_mut().remove(&node);
+            }
             let is_due = || (writing.is_over() || writing.progress.borrow().term() != term).then_some(());
             let _either = timeout(TAIL_REST, tail.changed.until(is_due)).await;
         }
@@ -92,10 +95,11 @@ async fn send_all(
     stream.send(writing.claim.get().step(TailStep::Follow, history.len(), &begin)).await.ok()?;
     let first = timeout(TAIL_SILENCE, stream.receive()).await.ok()?.ok()?;
     let (received, durable) = heard(writing, &first.decode().ok()?)?;
+    writing.reached.borrow_mut().insert(node);
     let (term, _) = history.last();
     let sending = Sending {
         term,
-        backlog: Backlog::of(tails, tail, durable),
+        backlog: Backlog::of(tails, tail, writing, node, durable),
         at: Cell::new(received),
         received: Cell::new(received),
         target: Cell::new(received),

@@ -1,12 +1,12 @@
 //! One growing file on this node, and the state of its copy in memory.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use super::writing::{Claim, Writing};
 use crate::base::digest::TreeHasher;
-use crate::base::ids::{LogIndex, Nanos, ShardId};
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::base::limits::{TAIL_MARKS_MAX, TAIL_SILENCE};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::shard::replica::Replica;
@@ -46,8 +46,9 @@ pub(super) struct Tail {
     pub(super) problems: ProblemReporter,
     /// Reports that the file has gone on although it may lack acknowledged appends.
     pub(super) gap: ProblemReporter,
-    /// Reports a record of a log that has no sound copy.
+    /// Reports a record of a log that has no sound copy, or copies that differ.
     pub(super) damage: ProblemReporter,
+    pub(super) dispute: RefCell<Option<Dispute>>,
 }
 
 /// State of a copy in memory.
@@ -101,6 +102,12 @@ pub(super) struct Arriving {
     pub(super) bytes: Rc<[u8]>,
     /// Value of `State::rewrites` when the append came.
     pub(super) rewrites: u64,
+}
+
+/// Piece in which copies differ without a majority. It stays undecided if one of their nodes falls silent.
+pub(super) struct Dispute {
+    pub(super) offset: u64,
+    pub(super) nodes: BTreeSet<NodeId>,
 }
 
 /// Doubt whether the file of a copy still grows.
@@ -192,6 +199,7 @@ impl Tail {
             problems: replica.problems.reporter(),
             gap: replica.problems.reporter(),
             damage: replica.problems.reporter(),
+            dispute: RefCell::default(),
         })
     }
 
@@ -214,6 +222,18 @@ impl Tail {
             }
             Ok(_) | Err(_) => {}
         }
+    }
+
+    /// Notes that a writer goes on with the file, so that its copies are no longer in dispute.
+    pub(super) fn end_dispute(&self) {
+        if self.dispute.take().is_some() {
+            self.damage.clear();
+        }
+    }
+
+    /// Returns the number of bytes that the copy has in common with a history. A copy that has ended has none.
+    pub(super) fn common(&self, other: &History) -> u64 {
+        if self.is_gone.get() { 0 } else { self.state.borrow().copy.history.common(other) }
     }
 
     /// Returns the name of the copy in the private folder.

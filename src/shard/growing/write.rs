@@ -119,6 +119,7 @@ impl Tails {
             });
             writing.progress.borrow_mut().keep(|node| members.contains(&node));
             writing.met.borrow_mut().retain(|node, _| members.contains(node));
+            writing.reached.borrow_mut().retain(|node| members.contains(node));
             self.count_voters(&writing);
             tail.count_majority(&writing);
             if core.now().since(earlier.0) >= UNAWAITED {
@@ -128,6 +129,7 @@ impl Tails {
                 if majority < earlier.1.min(len) {
                     writing.wanted.set(writing.wanted.get().max(earlier.1.min(len)));
                 }
+                writing.aged.set(earlier.1.min(len));
                 earlier = (core.now(), len);
             }
             tail.changed.notify();

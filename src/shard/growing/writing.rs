@@ -1,7 +1,7 @@
 //! State of a writer on this node: its claim to the file, the voters on which it counts, and its waiting appends.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -47,6 +47,10 @@ pub(super) struct Writing {
     pub(super) appended: RefCell<VecDeque<(u64, Nanos)>>,
     /// Incarnation in which each replica has answered last.
     pub(super) met: RefCell<BTreeMap<NodeId, Incarnation>>,
+    /// Replicas that have answered, and whose streams have not broken since.
+    pub(super) reached: RefCell<BTreeSet<NodeId>>,
+    /// Length of the file a second or two ago. Later bytes are still in memory, as the engine wrote them.
+    pub(super) aged: Cell<u64>,
     pub(super) may_write: MayWrite,
 }
 
@@ -131,6 +135,8 @@ impl Writing {
             seals: Cell::default(),
             appended: RefCell::default(),
             met: RefCell::default(),
+            reached: RefCell::default(),
+            aged: Cell::new(start.offset),
             may_write,
         })
     }
@@ -168,6 +174,7 @@ impl Writing {
     /// Notes that the engine has truncated its file.
     pub(super) fn truncated_to(&self, len: u64) {
         self.advanced.set(len);
+        self.aged.set(self.aged.get().min(len));
         self.appended.borrow_mut().retain(|(given, _)| *given <= len);
         if let Some(future) = &mut self.placing.borrow_mut().future {
             future.due = future.due.min(len);

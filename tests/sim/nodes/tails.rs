@@ -1,5 +1,7 @@
 //! Fixed scenes with one growing file, for which this file has an engine, readers and checkers.
 
+mod commits;
+mod compared;
 mod copies;
 mod deleted;
 mod fenced;

@@ -1,5 +1,6 @@
-//! Keeps the copies of growing files that may have acknowledged appends.
+//! Keeps the copies of growing files that may have acknowledged appends, and bytes that other copies have outvoted.
 
+use crate::base::digest::chunk_digest;
 use crate::store::segment::disk::bytes::{read_all, write_file};
 use crate::store::segment::disk::look::{identity_of, look_at};
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
@@ -25,6 +26,23 @@ impl Quarantine {
         why: &str,
     ) -> Result<(), DiskError> {
         quarantine_appends(&self.folder, file, folder, name, path.as_str(), why).await
+    }
+
+    /// Keeps bytes of a growing file that are about to be replaced, durably. They are at most one chunk.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn keep_outvoted(&self, path: &RelativePath, at: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        let kernel = self.base.disk.kernel();
+        let digest = chunk_digest(kernel, bytes);
+        // A repeated call finds the same name, and other bytes never do.
+        let name = format!("outvoted-{}", chunk_digest(kernel, format!("{path} {at} {digest}").as_bytes()));
+        let why = format!(
+            "{path}\nthe copy had these bytes from offset {at} on, and other copies had other ones\n"
+        );
+        write_file(&self.folder, &name, bytes).await?;
+        write_file(&self.folder, &format!("{name}.why"), why.as_bytes()).await?;
+        self.folder.sync().await.map_err(failed(Doing::SyncFolder, "quarantine"))
     }
 
     /// Returns the copies of growing files in `quarantine/`: the name there, the former path, and the reason.
