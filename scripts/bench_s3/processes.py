@@ -105,6 +105,33 @@ class Processes:
             self._servers[name] = self._spawn(command, log.fileno(), variables)
         self._commands[name] = command, variables
 
+    def converse(self, name: str, command: list[str], **variables: str) -> None:
+        """Starts a server that takes commands on its standard input. Its errors go to NAME.log."""
+        with (self.folder / f"{name}.log").open("w") as log:
+            self._servers[name] = self._spawn(command, log.fileno(), variables, converses=True)
+
+    def ask(self, name: str, command: str) -> list[str]:
+        """Gives such a server a command, and returns its answer."""
+        print(command, file=self._servers[name].stdin, flush=True)
+        return self.answer(name)
+
+    def answer(self, name: str) -> list[str]:
+        """Returns the lines that such a server prints before the line `done`. One that takes too long is killed."""
+        server = self._servers[name]
+        limit = threading.Timer(COMMAND_SECONDS_MAX, server.kill)
+        limit.start()
+        lines: list[str] = []
+        try:
+            for line in server.stdout or []:
+                if line == "done\n":
+                    return lines
+                lines.append(line.strip())
+            server.wait()
+        finally:
+            limit.cancel()
+        self.check_servers()
+        raise Failure(f"{name} has not answered")
+
     def stop_servers(self) -> None:
         """Asks the servers to stop, and waits for them. Fails unless they stop cleanly."""
         for server in self._servers.values():
@@ -211,7 +238,9 @@ class Processes:
         for path in self.leftovers:
             path.unlink(missing_ok=True)
 
-    def _spawn(self, command: list[str], output: int, variables: dict[str, str]) -> subprocess.Popen[str]:
+    def _spawn(
+        self, command: list[str], output: int, variables: dict[str, str], converses: bool = False
+    ) -> subprocess.Popen[str]:
         with self._lock:
             if self._is_ended:
                 raise Failure("the store was stopped")
@@ -219,8 +248,8 @@ class Processes:
                 command,
                 cwd=self.folder,
                 env=self.environment | variables,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
+                stdin=subprocess.PIPE if converses else subprocess.DEVNULL,
+                stdout=subprocess.PIPE if converses else output,
                 stderr=output,
                 text=True,
                 start_new_session=True,

@@ -6,9 +6,10 @@
 //! ```
 //!
 //! `node.rs` has all that an embedder needs. The other files start the processes and give them commands. The data lie
-//! below `TMPDIR`.
+//! below `TMPDIR`. `scripts/bench-slatedb.sh` uses this program to compare Ringway with MinIO.
 
 mod bench;
+mod compare;
 mod kills;
 mod node;
 mod processes;
@@ -21,6 +22,7 @@ fn run(arguments: &[&str]) -> Result {
     match arguments {
         ["kills", rounds] => kills::run(rounds.parse()?),
         ["bench"] => bench::run(),
+        ["s3", endpoint, bucket] => compare::run_on_s3(endpoint, bucket),
         ["node", id, root, addresses @ ..] => node::run(id.parse()?, root.as_ref(), addresses),
         _ => Err("usage: ringway-slatedb-example kills ROUNDS | bench".into()),
     }

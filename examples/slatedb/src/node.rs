@@ -6,6 +6,7 @@
 //! | `write PREFIX COUNT` | puts keys | each key when it is durable; then `done` or `fenced` |
 //! | `scan` | checks all values | each key; then `done` |
 //! | `bench` | measures durable puts | the rows of a table; then `done` |
+//! | `compare STEP...` | performs a step of `compare.rs` | its figure; then `done` |
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use slatedb::config::{
 };
 use slatedb::{CloseReason, Db, ErrorKind, Settings};
 
-use crate::{Result, bench};
+use crate::{Result, bench, compare};
 
 /// Starts node `id` of those at `addresses`, and serves commands.
 pub fn run(id: u64, root: &Path, addresses: &[&str]) -> Result {
@@ -50,6 +51,7 @@ pub fn run(id: u64, root: &Path, addresses: &[&str]) -> Result {
             (["write", prefix, count], Some(db)) => runtime.block_on(write(db, prefix, count.parse()?)),
             (["scan"], Some(db)) => runtime.block_on(scan(db)),
             (["bench"], _) => runtime.block_on(bench::measure(id, store.clone())),
+            (["compare", step @ ..], _) => runtime.block_on(compare::measure(step, store.clone())),
             _ => Err(format!("unexpected command: {line}").into()),
         };
         let fenced = Some(ErrorKind::Closed(CloseReason::Fenced));
