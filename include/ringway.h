@@ -253,25 +253,6 @@ enum RingwayResult ringway_set_tls(const struct RingwayEngine *engine,
                                    const char *certificate,
                                    const char *key);
 
-// Stores a new, empty stream in `*stream`. `timeout_millis` limits each wait of a write in which no bytes move. Since
-// interface 4.
-enum RingwayResult ringway_stream_new(const struct RingwayEngine *engine,
-                                      uint32_t shard,
-                                      uint64_t timeout_millis,
-                                      struct RingwayStream **stream);
-
-// Appends the `length` bytes at `content`. The stream has a buffer of 1 MiB, so tiny writes are cheap. Only the put
-// makes the bytes durable. Since interface 4.
-//
-// The result is never `RINGWAY_RESULT_RETRY`. After a failed write, all further writes and puts are refused: free the
-// stream, and write the file again. A write after the first `ringway_apply` of the stream is refused too.
-enum RingwayResult ringway_stream_write(struct RingwayStream *stream,
-                                        const void *content,
-                                        size_t length);
-
-// Frees a stream. Once no batch has it either, all nodes drop the bytes that no put has used. Since interface 4.
-void ringway_stream_free(struct RingwayStream *stream);
-
 // Stores a new batch without changes in `*batch`.
 enum RingwayResult ringway_batch_new(struct RingwayBatch **batch);
 
@@ -374,6 +355,25 @@ enum RingwayResult ringway_put(const struct RingwayEngine *engine,
                                const struct RingwayObjectId *expected,
                                uint64_t timeout_millis,
                                struct RingwayObjectId *id);
+
+// Stores a new, empty stream in `*stream`. `timeout_millis` limits each wait of a write in which no bytes move. Since
+// interface 4.
+enum RingwayResult ringway_stream_new(const struct RingwayEngine *engine,
+                                      uint32_t shard,
+                                      uint64_t timeout_millis,
+                                      struct RingwayStream **stream);
+
+// Appends the `length` bytes at `content`. The stream has a buffer of 1 MiB, so tiny writes are cheap. Only the put
+// makes the bytes durable. Since interface 4.
+//
+// The result is never `RINGWAY_RESULT_RETRY`. After a failed write, all further writes and puts are refused: free the
+// stream, and write the file again. A write after the first `ringway_apply` of the stream is refused too.
+enum RingwayResult ringway_stream_write(struct RingwayStream *stream,
+                                        const void *content,
+                                        size_t length);
+
+// Frees a stream. Once no batch has it either, all nodes drop the bytes that no put has used. Since interface 4.
+void ringway_stream_free(struct RingwayStream *stream);
 
 // Stores the current version of a path in `*object`, its id in `*id` and its size in `*length`. `id` and `length` may
 // be null. The answer covers every change that any node acknowledged before the call. `timeout_millis` also holds for

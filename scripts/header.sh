@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 # cbindgen gets the interface alone, because it cannot read the types of the whole crate.
-for part in mod version open tls stream change read object events; do
+for part in mod version open tls change read object events; do
     grep -v '^#!\[\|^//!' "src/api/capi/$part.rs"
 done >"$dir/capi.rs"
 cbindgen --config cbindgen.toml --output "$dir/ringway.h" "$dir/capi.rs"

@@ -33,8 +33,8 @@ const BUFFER_BYTES: usize = CHUNK_BYTES;
 /// # }
 /// ```
 ///
-/// The stream has a buffer of 1 MiB, so tiny writes are cheap. A file that fits into it is a put from memory. The writes
-/// of a larger one go at the pace of a majority. They need no lease, and may pause for any time.
+/// The stream has a buffer of 1 MiB, so tiny writes are cheap. A file that fits into it is a put from memory. The
+/// writes of a larger one go at the pace of a majority. They need no lease, and may pause for any time.
 pub struct PutStream {
     shard: Shard,
     /// Only a put takes the lock, because it has no exclusive reference.

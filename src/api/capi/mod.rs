@@ -20,7 +20,6 @@ mod object;
 mod open;
 mod pointers;
 mod read;
-mod stream;
 mod tls;
 mod version;
 
@@ -35,7 +34,6 @@ pub use events::*;
 pub use object::*;
 pub use open::*;
 pub use read::*;
-pub use stream::*;
 pub use tls::*;
 pub use version::*;
 
