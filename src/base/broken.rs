@@ -315,6 +315,8 @@ pub enum Broken {
     CommitUnfenced,
     /// A reader of a log takes its own copy for complete when it catches up.
     LogEndUnasked,
+    /// A new writer compares a growing file only with the copies whose promises have come in time.
+    LateCopyUnasked,
     /// A node keeps no ballast.
     BallastUnused,
     /// A file whose flush has failed counts as durable after the next flush.

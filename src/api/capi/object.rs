@@ -118,7 +118,8 @@ pub unsafe extern "C" fn ringway_stream_write(
 ) -> RingwayResult {
     call(|| {
         let mut stream = borrowed("stream", stream)?.0.lock();
-        let content = bytes("content", content, length)?;
+        // A cancelled write ends the stream, so that no put takes the file without these bytes.
+        let content = bytes("content", content, length).inspect_err(|_| drop(stream.append(&[])))?;
         block_on(stream.append(content)).map_err(|error| match error.is_retryable() {
             true => Fault::new(RingwayResult::Failed, error),
             false => error.into(),

@@ -15,8 +15,8 @@ use super::writer::{Log, Shared};
 use crate::base::ids::LogIndex;
 use crate::base::limits::{BACKOFF, BATCH_OPERATIONS_MAX};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::flows::migrate::ask_new_formats;
 use crate::handles::shard::Shard;
-use crate::node::state::request::read_control;
 use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::change::{ChangeError, Committed};
 use crate::shard::types::content::PutContent;
@@ -24,7 +24,6 @@ use crate::shard::types::log::{LogError, LogPosition};
 use crate::shard::types::reply::{NoAnswer, Reply, reply};
 use crate::shard::types::tail::TailError;
 use crate::shard::{self};
-use crate::state::cluster::Level;
 use crate::state::growing_rules::LOG_TRIMMED;
 use crate::state::manifest::{CallAttempt, Refusal};
 use crate::uring::{Core, sleep};
@@ -302,10 +301,10 @@ impl<'a> Commit<'a> {
 
 /// Refuses a cluster with members that may not know the condition on a writer.
 pub(crate) async fn check_level(shard: &Shard) -> Result<(), LogError> {
-    match read_control(shard.first_core(), |control| control.group.state().has_new_formats()).await? {
-        true => Ok(()),
-        false => Err(LogError::Batch(Box::new(ChangeError::NeedsLevel { level: Level::BUILD.0 }))),
-    }
+    ask_new_formats(shard.first_core()).await.map_err(|error| {
+        let is_low = matches!(error, ChangeError::NeedsLevel { .. });
+        if is_low { LogError::Batch(Box::new(error)) } else { error.into() }
+    })
 }
 
 fn refused(why: &str) -> LogError {

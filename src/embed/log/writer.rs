@@ -193,7 +193,7 @@ impl Log {
 
     /// Removes the files before the one of this position, on all nodes. A reader can still begin at the position. The
     /// present file always stays, so call [`rotate`](Self::rotate) first to remove every record. A position
-    /// in a later file is refused.
+    /// in a later file is refused. An engine with files in the shard trims by [`commit`](Self::commit) instead.
     pub fn trim(&self, before: LogPosition) -> Reply<(), LogError> {
         if before.file > self.shared.lock().number {
             return Reply::of(std::future::ready(Err(LogError::Position { position: before })));

@@ -9,6 +9,6 @@ mod level;
 mod staged;
 
 pub(super) use held::HeldEntries;
-pub(crate) use level::check_new_formats;
+pub(crate) use level::{ask_new_formats, check_new_formats};
 #[cfg(feature = "server")]
 pub(crate) use staged::put_staged;

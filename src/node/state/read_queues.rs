@@ -4,7 +4,7 @@
 //! not the core's mailbox, and so reads take no room from changes.
 
 use std::panic::RefUnwindSafe;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -63,22 +63,33 @@ impl ReadQueues {
 /// Begins each read of a core as soon as it has a turn.
 pub(crate) async fn serve_reads(node: &Rc<CoreNode>, mut reads: MailReceiver<Read>) {
     let mut turns = Rc::new(Turns::new(RUNNING_MAX));
+    let mut former = Vec::new();
     while let Some(read) = reads.receive().await {
         let turn = match turns.take().now_or_never() {
             Some(turn) => turn,
-            None => wait_for_turn(&mut turns).await,
+            None => wait_for_turn(&mut turns, &mut former).await,
         };
         read(node, turn);
     }
 }
 
-/// Waits until a read has finished, or replaces the turns if all of them are stuck.
-async fn wait_for_turn(turns: &mut Rc<Turns>) -> Turn {
+/// Waits until a read has finished, or replaces the turns if all reads are stuck. Each read of the `former` turns keeps
+/// a reference to them.
+async fn wait_for_turn(turns: &mut Rc<Turns>, former: &mut Vec<Weak<Turns>>) -> Turn {
     // A read that has not run yet is not stuck. More reads would only slow an overloaded core down further.
     Core::current().spawn(Priority::Bulk, async {}).await;
-    if let Ok(turn) = timeout(STALL, turns.take()).await {
-        return turn;
+    former.retain(|turns| turns.strong_count() > 0);
+    let running = |former: &[Weak<Turns>]| former.iter().map(Weak::strong_count).sum::<usize>();
+    loop {
+        let before = running(former);
+        match timeout(STALL, turns.take()).await {
+            Ok(turn) => return turn,
+            // The present reads wait behind those of former turns, which go on.
+            Err(_) if running(former) < before => {}
+            Err(_) => break,
+        }
     }
+    former.push(Rc::downgrade(turns));
     *turns = Rc::new(Turns::new(RUNNING_MAX));
     turns.take().await
 }

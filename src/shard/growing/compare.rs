@@ -17,6 +17,7 @@ use super::receive::{Answer, decode_begin, encode_begin};
 use super::state::{Tails, disk, unopened};
 use super::tail::{Dispute, Tail};
 use super::writing::Writing;
+use crate::base::broken::{self, Broken};
 use crate::base::digest::{Kernel, TreeHasher};
 use crate::base::ids::{Digest, Nanos, NodeId};
 use crate::base::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES, TAIL_REST};
@@ -31,6 +32,10 @@ use crate::uring::{Buffer, Core, Priority, Task, deadline, sleep, timeout, yield
 /// Number of bytes that one digest covers at most. A slow disk reads them within the time for an answer.
 pub(super) const SPAN_BYTES: u64 = 4 * CHUNK_BYTES as u64;
 const PIECE_BYTES: u64 = TAIL_PIECE_BYTES as u64;
+/// Time for the first answer of a member that nothing has heard of. A dead node delays an opening by that much.
+const UNHEARD_ANSWER: Nanos = Nanos::from_millis(500);
+/// Time after which the comparison of a backlog lets a piece go. The replica would end a stream that stays silent.
+const BACKLOG_TIME: Nanos = Nanos::SECOND;
 
 /// Comparison that is under way.
 struct Comparison<'a> {
@@ -49,7 +54,11 @@ struct Comparison<'a> {
     slow: BTreeSet<NodeId>,
     /// Members that have to answer for bytes with fewer than two votes.
     needed: BTreeSet<NodeId>,
+    /// Whether all members were asked for a second vote, and whether they were asked about a difference.
     has_asked_all: bool,
+    has_settled: bool,
+    /// Members that are asked only because bytes have a single vote.
+    unheard: BTreeSet<NodeId>,
 }
 
 /// Digests of one span.
@@ -65,15 +74,24 @@ struct Votes {
 
 impl Tails {
     /// Compares the copy with which a new writer goes on. The copy had only the first `own` bytes before the opening.
-    /// The caller has the turn.
-    pub(super) async fn compare_opened(&self, tail: &Tail, best: &Best, own: u64) -> Result<(), TailError> {
+    /// The caller has the turn, so the comparison gives way to a later opening.
+    pub(super) async fn compare_opened(
+        &self,
+        tail: &Tail,
+        best: &Best,
+        own: u64,
+        epoch: u64,
+    ) -> Result<(), TailError> {
         if is_log_file(tail.path.as_str()) {
             return Ok(());
         }
         let mut comparison = Comparison::new(self, tail, best.history.clone(), best.answered.clone());
         comparison.fetched_from = Some(own);
         comparison.needed = best.answered.clone();
-        comparison.run(0..best.history.len()).await?;
+        let is_outbid = || self.entry_at(tail.path.as_str()).is_some_and(|file| file.epoch > epoch);
+        if comparison.run(0..best.history.len(), is_outbid).await? < best.history.len() && is_outbid() {
+            return Err(no_quorum(1, 2));
+        }
         tail.end_dispute();
         Ok(())
     }
@@ -91,31 +109,35 @@ impl Tails {
             let range = 0..history.len();
             let mut comparison = Comparison::new(self, tail, history, self.replica.members());
             comparison.needed.extend(writing.voters().iter().map(|(node, _)| *node));
-            match comparison.run_for(writing, range).await {
+            match comparison.run_for(writing, range, || false).await {
                 Err(TailError::NoQuorum { .. }) if Core::current().now() < until => sleep(TAIL_REST).await,
-                done => return done,
+                done => return done.map(drop),
             }
         }
         Ok(())
     }
 
-    /// Compares bytes that a replica lacks. The task returns whether they may be sent. It goes on when its handle is
-    /// dropped, because a write must not be interrupted.
+    /// Compares bytes that a replica lacks. The task returns the offset up to which they may be sent. It goes on when
+    /// its handle is dropped, because a write must not be interrupted.
     pub(super) fn spawn_comparison(
         self: &Rc<Self>,
         tail: &Rc<Tail>,
         to: NodeId,
         range: Range<u64>,
-    ) -> Task<bool> {
+    ) -> Task<Option<u64>> {
         let tails = Rc::clone(self);
         let tail = Rc::clone(tail);
         self.replica.spawn_to_end(Priority::Urgent, async move {
             // After a seal, the replica checks its copy against the segment's root.
-            let Some(writing) = tail.live_writer() else { return true };
+            let Some(writing) = tail.live_writer() else { return Some(range.end) };
             let history = tail.state.borrow().copy.history.clone();
-            let range = range.start..range.end.min(history.len());
+            let end = range.end.min(history.len());
+            let until = Core::current().now().plus(BACKLOG_TIME);
             let others = &*writing.reached.borrow() - &BTreeSet::from([to]);
-            Comparison::new(&tails, &tail, history, others).run_for(&writing, range).await.is_ok()
+            let comparison = Comparison::new(&tails, &tail, history, others);
+            let is_late = || Core::current().now() >= until;
+            let reached = comparison.run_for(&writing, range.start..end, is_late).await.ok()?;
+            Some(if reached < end { reached } else { range.end })
         })
     }
 
@@ -152,6 +174,7 @@ impl Tails {
         if !has_bytes(tail, at + sound.len() as u64).await? {
             return Ok(());
         }
+        tail.mended_to.update(|end| end.max(at + sound.len() as u64));
         self.overwrite(tail, at, sound).await.map_err(unopened)?;
         tracing::warn!(
             target: log_target::GROWING,
@@ -180,6 +203,8 @@ impl<'a> Comparison<'a> {
             slow: BTreeSet::new(),
             needed: BTreeSet::new(),
             has_asked_all: false,
+            has_settled: false,
+            unheard: BTreeSet::new(),
         };
         comparison.ask_too(first);
         comparison
@@ -191,27 +216,48 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Asks the members that were too late for the election or the writer. Returns whether there are any, once.
+    fn ask_unheard(&mut self) -> bool {
+        if std::mem::replace(&mut self.has_asked_all, true) || broken::is(Broken::LateCopyUnasked) {
+            return false;
+        }
+        self.unheard = self.tails.replica.members().into_iter().collect();
+        self.unheard.retain(|node| !self.asked.contains_key(node) && *node != self.tails.replica.node);
+        self.ask_too(self.unheard.clone());
+        !self.unheard.is_empty()
+    }
+
     fn ask_slow(&mut self) {
         let slow = std::mem::take(&mut self.slow);
         self.ask_too(slow);
     }
 
     /// Compares a range, and ends the writer if no majority tells the right bytes.
-    async fn run_for(self, writing: &Writing, range: Range<u64>) -> Result<(), TailError> {
+    async fn run_for(
+        self,
+        writing: &Writing,
+        range: Range<u64>,
+        ends_early: impl Fn() -> bool,
+    ) -> Result<u64, TailError> {
         let tail = self.tail;
-        let done = self.run(range).await;
+        let done = self.run(range, ends_early).await;
         if let Err(why @ TailError::Differs { .. }) = &done {
             tail.end(writing, why.clone());
         }
         done
     }
 
-    async fn run(mut self, Range { start: mut at, end }: Range<u64>) -> Result<(), TailError> {
+    /// Compares a range, or its first spans. Returns the offset up to which that is done.
+    async fn run(
+        mut self,
+        Range { start: mut at, end }: Range<u64>,
+        ends_early: impl Fn() -> bool,
+    ) -> Result<u64, TailError> {
         self.needed.remove(&self.tails.replica.node);
         while at < end && !self.tails.replica.is_stopped() {
             let is_alone = self.asked.is_empty() && self.slow.is_empty() && self.needed.is_empty();
-            if is_alone && self.tail.dispute.borrow().is_none() {
-                break;
+            if is_alone && !self.ask_unheard() && self.tail.dispute.borrow().is_none() {
+                return Ok(end);
             }
             let most = if self.has_new_steps { SPAN_BYTES } else { PIECE_BYTES };
             let mut votes = self.vote(at..end.min(at + most), false).await;
@@ -219,18 +265,24 @@ impl<'a> Comparison<'a> {
                 self.ask_slow();
                 votes = self.vote(votes.span, false).await;
             }
+            if votes.counted().count() < 2 && self.ask_unheard() {
+                votes = self.vote(votes.span, false).await;
+            }
             at = votes.span.end;
             match votes.is_unanimous() {
                 true => self.check_heard(&votes)?,
                 false => self.settle(votes.span).await?,
             }
+            if ends_early() {
+                return Ok(at);
+            }
         }
-        if at < end && self.tails.replica.is_stopped() { Err(TailError::Stopped) } else { Ok(()) }
+        if at < end { Err(TailError::Stopped) } else { Ok(at) }
     }
 
     /// Decides a span in which votes differ, piece by piece.
     async fn settle(&mut self, Range { start: mut at, end }: Range<u64>) -> Result<(), TailError> {
-        if !std::mem::replace(&mut self.has_asked_all, true) {
+        if !std::mem::replace(&mut self.has_settled, true) {
             self.ask_too(self.tails.replica.members());
         }
         self.ask_slow();
@@ -283,7 +335,9 @@ impl<'a> Comparison<'a> {
         let mut waiting = BTreeSet::from_iter(asked.keys().copied());
         let mut streams = BTreeMap::new();
         let mut answers = BTreeMap::new();
-        let ask = async |node, stream| (node, timeout(ANSWER, self.ask(node, stream, &span)).await);
+        let unheard = std::mem::take(&mut self.unheard);
+        let time = |node| if unheard.contains(&node) { UNHEARD_ANSWER } else { ANSWER };
+        let ask = async |node, stream| (node, timeout(time(node), self.ask(node, stream, &span)).await);
         let mut asking: FuturesUnordered<_> =
             asked.into_iter().map(|(node, stream)| ask(node, stream)).collect();
         let began = Core::current().now();
@@ -338,7 +392,15 @@ impl<'a> Comparison<'a> {
             }
         }
         let replacement = [&self.begin[..], &bytes].concat();
-        for (node, _) in votes.others.iter().filter(|(_, digest)| **digest != sound && self.has_new_steps) {
+        for (node, _) in votes.others.iter().filter(|(_, digest)| **digest != sound) {
+            if !self.has_new_steps {
+                tracing::warn!(
+                    target: log_target::GROWING,
+                    shard = %self.tails.replica.id, path = %self.tail.path, %node, offset = span.start,
+                    "a node's copy of a growing file differs from the others; below level 20, only the seal mends it"
+                );
+                continue;
+            }
             let Some(Some(stream)) = self.asked.get_mut(node) else { continue };
             // A copy that stays odd is outvoted again.
             if ask_range(stream, TailStep::Replace, span.clone(), &replacement).await.is_none() {

@@ -12,7 +12,7 @@ use crate::base::ids::{LogIndex, Nanos};
 use crate::shard::replica::{Encoded, FOREIGN_SESSION};
 use crate::shard::types::change::ChangeError;
 use crate::shard::types::tail::TailError;
-use crate::state::growing_rules::{Resumed, Listing, Reach, TailPlace, Term};
+use crate::state::growing_rules::{Listing, Reach, Resumed, TailPlace, Term};
 use crate::state::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::store::segment::RelativePath;
 use crate::uring::{Core, Priority, deadline, sleep, timeout};

@@ -231,7 +231,7 @@ impl Backlog {
     /// Compares the next bytes with the other copies. Returns their end.
     async fn compare(&self) -> Option<u64> {
         let end = self.end.min(self.sound.get() + COMPARED_BYTES);
-        self.tails.spawn_comparison(&self.tail, self.replica, self.sound.get()..end).await?.then_some(end)
+        self.tails.spawn_comparison(&self.tail, self.replica, self.sound.get()..end).await?
     }
 }
 

@@ -197,7 +197,7 @@ impl Tails {
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
         }
-        match Box::pin(self.compare_opened(tail, &best, own)).await {
+        match Box::pin(self.compare_opened(tail, &best, own, ballot.epoch)).await {
             Err(TailError::NoQuorum { .. }) => return Ok(None),
             compared => compared?,
         }

@@ -45,6 +45,11 @@ impl Tails {
             writing.wanted.set(writing.wanted.get().min(len));
             writing.progress.borrow_mut().begin(state.copy.history.last().0);
         }
+        // A mend may have met the engine's truncation, and extended the file again.
+        let mended = tail.state.borrow().file.clone().filter(|_| tail.mended_to.take() > len);
+        if let Some(file) = mended {
+            file.truncate(len).await.map_err(disk)?;
+        }
         tail.flush().await.map_err(disk)?;
         self.count_own(&tail, &writing);
         tail.changed.notify();

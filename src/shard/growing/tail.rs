@@ -49,6 +49,8 @@ pub(super) struct Tail {
     /// Reports a record of a log that has no sound copy, or copies that differ.
     pub(super) damage: ProblemReporter,
     pub(super) dispute: RefCell<Option<Dispute>>,
+    /// End of the bytes that a comparison has replaced since the last truncation.
+    pub(super) mended_to: Cell<u64>,
 }
 
 /// State of a copy in memory.
@@ -200,6 +202,7 @@ impl Tail {
             gap: replica.problems.reporter(),
             damage: replica.problems.reporter(),
             dispute: RefCell::default(),
+            mended_to: Cell::default(),
         })
     }
 

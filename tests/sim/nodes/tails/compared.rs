@@ -2,15 +2,17 @@
 //!
 //! A writer once took its own copy for sound. Its engine read the rot, and replicas and the seal got it too.
 
+use ringway::broken::Broken;
 use ringway::{
     ChangeOptions, Error, ErrorKind, Nanos, NewSegment, NodeId, ShardId, Tail, TailError, TailOptions,
 };
 use support::seeds::Seeds;
 
+use crate::nodes::broken::with;
 use crate::nodes::checks::Found;
 use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
-use crate::simulator::{Loss, Rng};
+use crate::simulator::{Fault, Loss, Rng, Rule};
 
 use super::{PATH, Tails, file, tails_folder};
 
@@ -187,6 +189,28 @@ fn slow_two_copies_that_differ_wait_for_the_silent_third_also_if_one_of_them_fal
         assert!(scene.is_sound_everywhere() && !scene.is_reported());
         Ok(())
     });
+}
+
+/// Returns whether an opening finds rot, if the only sound copy is on a node whose promise is late.
+fn finds_rot_beside_a_slow_disk(seed: u64) -> Result<bool, Found> {
+    let (mut scene, tail) = Scene::of(3, seed, Some(THIRD))?;
+    drop(tail);
+    scene.tails.cluster.go_on(secs(1))?;
+    scene.rot(WRITER, scene.offset);
+    let slow = Rule::new(Fault::Slow(millis(800))).on_durable_steps().path(".record").times(u64::MAX);
+    scene.tails.cluster.sim.fault(SECOND, slow);
+    scene.tails.cluster.sim.heal();
+    Ok(matches!(scene.open(THIRD)?, Err(TailError::Differs { .. })))
+}
+
+/// The rot spread to the third node, and the next opening would have outvoted the sound copy.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_sound_copy_counts_although_its_promise_is_late() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| finds_rot_beside_a_slow_disk(seed).map(|is| assert!(is)));
+    let is_missed = |seed| finds_rot_beside_a_slow_disk(seed) == Ok(false);
+    assert!(with(Broken::LateCopyUnasked, || (1..=4).any(is_missed)));
 }
 
 /// The bytes that a new writer has fetched are no second witness for their source.
