@@ -63,8 +63,11 @@ impl JournalFiles {
         }
         match view.absent().iter().find(|absent| absent.id == file.id).map(|absent| absent.why) {
             Some(Absence::Lost) => Err(Failure::Lasting(LogError::Damaged { path: file.path, offset: 0 })),
-            Some(why) => Err(Failure::Passing(format!("{:?}: {why}", file.path))),
-            None => Ok((name, view.get(file.id).await?.open_checked().await?)),
+            Some(why) => Err(Failure::Passing(why.to_string()).at(&file.path)),
+            None => {
+                let opened = async { view.get(file.id).await?.open_checked().await };
+                Ok((name, opened.await.map_err(|error| Failure::from(error).at(&file.path))?))
+            }
         }
     }
 }

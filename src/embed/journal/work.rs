@@ -118,6 +118,16 @@ impl<T: Send + 'static> Work<T> {
     }
 }
 
+impl Failure {
+    /// Names the file that a passing failure concerns.
+    pub(super) fn at(self, path: &str) -> Self {
+        match self {
+            Self::Passing(why) => Self::Passing(format!("{path:?}: {why}")),
+            Self::Lasting(_) => self,
+        }
+    }
+}
+
 impl From<LogError> for Failure {
     fn from(error: LogError) -> Self {
         // A disk gets room again, and a lease returns.

@@ -283,6 +283,9 @@ impl Tail {
         let ended = writing.ended.borrow().clone();
         match writing.engine_epoch == epoch {
             true => ended.map_or(Ok(writing), Err),
+            false if writing.engine_epoch > epoch => {
+                Err(TailError::Superseded { epoch: writing.engine_epoch })
+            }
             false => Err(TailError::Stopped),
         }
     }

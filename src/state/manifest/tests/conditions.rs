@@ -123,6 +123,7 @@ fn conditional_batches_do_what_the_naive_model_does_and_snapshots_keep_the_last_
                     Condition::Segment { path, id: wanted } => id(path) == Some(*wanted),
                     Condition::Registered { path } => id(path).is_some(),
                     Condition::NotRegistered { path } => id(path).is_none(),
+                    Condition::Writer { .. } => unreachable!("the tests of growing files have this one"),
                 }
             };
             let first_failed = conditions.iter().position(|condition| !holds(condition));

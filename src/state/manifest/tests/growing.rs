@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::super::model::{registration, session};
 use super::super::state::State;
 use super::super::{
-    Batch, Command, CommandV5, CommandV10, Fence, GrowingFile, Opener, Opening, Operation, Outcome, Reason,
-    Refusal, Right, Ticket, Voters,
+    Batch, Command, CommandV5, CommandV10, Condition, Fence, GrowingFile, Opener, Opening, Operation,
+    Outcome, Reason, Refusal, Right, Ticket, Voters,
 };
 use super::snapshots::parts;
 use crate::base::ids::{Incarnation, LogIndex, NodeId, UnixNanos};
@@ -78,6 +78,27 @@ fn file(state: &State, path: &str) -> GrowingFile {
 
 fn is_applied(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::Applied { .. })
+}
+
+#[test]
+fn the_condition_on_a_writer_holds_until_another_engine_opens_its_file_or_the_file_ends() {
+    let mut state = begun();
+    let holds = |state: &State, epoch| match state.check_now(vec![Condition::Writer { epoch }]) {
+        Ok(()) => true,
+        Err(refusal) => {
+            assert_eq!(refusal, Refusal::Outdated);
+            false
+        }
+    };
+    open(&mut state, "wal/1", ENGINE);
+    let first = file(&state, "wal/1").epoch;
+    open(&mut state, "other", ENGINE);
+    open(&mut state, "wal/1", Opener::Completion { seen: first });
+    assert!(holds(&state, first));
+    open(&mut state, "wal/1", ENGINE);
+    let second = file(&state, "wal/1").epoch;
+    assert!(!holds(&state, first) && holds(&state, second));
+    assert!(is_applied(seal(&mut state, "wal/1", second)) && !holds(&state, second));
 }
 
 #[test]

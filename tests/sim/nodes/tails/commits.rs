@@ -2,14 +2,15 @@
 
 use ringway::broken::Broken;
 use ringway::{
-    Batch, Committed, Log, LogError, LogOptions, LogPosition, Nanos, NodeId, Reply, Shard, ShardId,
+    Batch, ChangeError, Committed, Log, LogError, LogOptions, LogPosition, Nanos, NodeId, Reply, Shard,
+    ShardId,
 };
 use support::seeds::Seeds;
 
 use crate::nodes::broken::{found_by, leader_first};
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
-use crate::nodes::host::three;
+use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
 
 use super::{found, founded};
@@ -75,6 +76,14 @@ fn writer_stalls(seed: u64) -> Result<(), Found> {
 #[test]
 fn a_stalled_commit_is_known_to_the_next_writer_or_refused() {
     seeds::campaign(Seeds::one_of(1..=48), writer_stalls);
+}
+
+#[test]
+fn a_commit_needs_level_20() {
+    let mut cluster = founded(Shape { is_old: true, ..three() }, 1).expect("a cluster");
+    let flush = Flush::begin(&mut cluster, NodeId(1), 1).expect("a log");
+    let refused = Err(LogError::Batch(Box::new(ChangeError::NeedsLevel { level: 20 })));
+    assert_eq!(cluster.answer_of(flush.reply), Ok(refused));
 }
 
 #[test]
