@@ -1,5 +1,10 @@
 //! Opens a journal, and sees to it that its shard has a writer lease.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
 use super::steps::Journal;
 use crate::base::ids::{Nanos, ShardId};
 use crate::embed::log::{LogFiles, check_level};
@@ -13,6 +18,13 @@ use crate::uring::{Core, sleep};
 
 /// Pause before the cluster's leader is asked again.
 const RETRY: Nanos = Nanos::from_millis(20);
+/// Folders of a journal.
+const LOG_FOLDER: &str = "wal";
+const FILES_FOLDER: &str = "files";
+
+/// Value for the last opening of each journal on a node. Two journals of one name would replace each other's writers.
+#[derive(Default)]
+struct Latest(Mutex<BTreeMap<(ShardId, String), Arc<()>>>);
 
 impl Engine {
     /// Opens the [`Journal`] with this name in shard 0, with the default options.
@@ -22,7 +34,8 @@ impl Engine {
 }
 
 impl Journal {
-    /// Opens a journal on this node. The name is a folder in the shard's directory, and need not exist.
+    /// Opens a journal on this node. The name is a folder in the shard's directory, and need not exist. An earlier
+    /// journal of that name on this node ends.
     ///
     /// If the shard has no writer lease, the call gives it an automatic one. From then on, only the holder changes
     /// that shard. So open the journal on every node whose duty includes writing.
@@ -40,6 +53,11 @@ impl Journal {
         Reply::of(async move {
             let handle = engine.shard(shard).map_err(|error| LogError::Refused { why: error.to_string() })?;
             LogFiles { shard: handle.clone(), name: name.clone() }.check_name()?;
+            if name.split('/').skip(1).any(|folder| [LOG_FOLDER, FILES_FOLDER].contains(&folder)) {
+                let why =
+                    format!("the folders {LOG_FOLDER:?} and {FILES_FOLDER:?} belong to another journal");
+                return Err(LogError::Name { why });
+            }
             let has_lease = has_lease(&engine, shard, options.open_timeout).await?;
             check_level(&handle).await?;
             if !has_lease {
@@ -48,9 +66,12 @@ impl Journal {
                     engine.admin().set_shard_lease(shard, LeaseKind::Writer, rule, options.open_timeout);
                 set.await.map_err(without_lease)?;
             }
-            let log = LogFiles { shard: handle, name: format!("{name}/wal") };
+            let log = LogFiles { shard: handle, name: format!("{name}/{LOG_FOLDER}") };
             log.check_name()?;
-            Ok(Self::new(engine, log, format!("{name}/files/"), options))
+            let latest = Arc::new(());
+            let is_latest = Arc::downgrade(&latest);
+            engine.local::<Latest>().0.lock().insert((shard, name.clone()), latest);
+            Ok(Self::new(engine, log, format!("{name}/{FILES_FOLDER}/"), options, is_latest))
         })
     }
 }

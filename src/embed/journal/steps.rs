@@ -46,6 +46,8 @@ pub struct Journal {
     /// Beginning of the paths of the files.
     prefix: Arc<str>,
     options: LogOptions,
+    /// Reference that ends when the journal is opened again on this node.
+    is_latest: Weak<()>,
     reader: JournalReader,
     records: LogReader,
     /// Files of the last such step, with the generation of the shard.
@@ -94,7 +96,13 @@ enum News {
 }
 
 impl Journal {
-    pub(super) fn new(engine: Engine, log: LogFiles, prefix: String, options: LogOptions) -> Self {
+    pub(super) fn new(
+        engine: Engine,
+        log: LogFiles,
+        prefix: String,
+        options: LogOptions,
+        is_latest: Weak<()>,
+    ) -> Self {
         Self {
             reader: JournalReader::new(log.clone(), options.call_timeout),
             records: follow(&log, LogPosition::START),
@@ -110,6 +118,7 @@ impl Journal {
             engine,
             log,
             prefix: prefix.into(),
+            is_latest,
             options,
         }
     }
@@ -141,7 +150,7 @@ impl Journal {
 
     /// Acts on the next news. Returns a step if that gives one.
     async fn advance(&mut self) -> Result<Option<JournalStep>, LogError> {
-        self.check_generation()?;
+        self.end_if_outdated()?;
         if let Some((applied, (_, generation))) = self.applied().zip(self.given.as_ref()) {
             self.reader.advance(applied, *generation);
         }
@@ -150,7 +159,7 @@ impl Journal {
         }
         self.begin_work();
         let news = self.news().await;
-        self.check_generation()?;
+        self.end_if_outdated()?;
         match news {
             News::Sight(sight) => {
                 if let Some(sight) = self.watching.end(sight, &self.log, "follow its shard")? {
@@ -183,17 +192,21 @@ impl Journal {
         Some(End { position: self.records.position(), commit: files.checkpoint.id })
     }
 
-    fn check_generation(&self) -> Result<(), LogError> {
-        if self
-            .given
-            .as_ref()
-            .is_none_or(|(_, generation)| *generation == self.log.shard.admin().generation())
-        {
+    /// Ends the journal if its steps can no longer be trusted.
+    fn end_if_outdated(&mut self) -> Result<(), LogError> {
+        let generation = self.log.shard.admin().generation();
+        let why = if self.is_latest.strong_count() == 0 {
+            "the journal was opened again on this node"
+        } else if self.given.as_ref().is_some_and(|(_, own)| *own != generation) {
+            "the shard was recovered, and may lack applied steps; open the journal again"
+        } else {
             return Ok(());
-        }
+        };
         self.reader.close();
-        let why = "the shard was recovered, and may lack applied steps; open the journal again".to_owned();
-        Err(LogError::Refused { why })
+        self.opening.give_up();
+        self.loading.give_up();
+        self.set_role(Role::Follows);
+        Err(LogError::Refused { why: why.to_owned() })
     }
 
     /// Follows the writer. Returns it when the engine has all that earlier writers have left.

@@ -59,7 +59,7 @@ fn vacancy(log: &LogFiles, shard: &shard::Shard) -> Option<Problem> {
     }
     let holder = tenure.holder.filter(|holder| !tenure.is_ours && !log.is_written_by(shard, *holder))?;
     problem(
-        format!("node {holder} holds the writer lease, and has not opened the journal"),
+        format!("node {holder} holds the writer lease, and does not write the journal"),
         "open the journal on that node, or give it a duty without writing",
     )
 }

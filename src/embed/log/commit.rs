@@ -11,8 +11,9 @@ use std::mem::take;
 
 use super::checkpoint::Checkpoint;
 use super::covering::{Awaited, Covering, Gap, Unanswered};
+use super::reader::LogReader;
 use super::writer::{Log, Shared};
-use crate::base::ids::LogIndex;
+use crate::base::ids::{LogIndex, Nanos};
 use crate::base::limits::{BACKOFF, BATCH_OPERATIONS_MAX};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::flows::migrate::ask_new_formats;
@@ -24,13 +25,15 @@ use crate::shard::types::log::{LogError, LogPosition};
 use crate::shard::types::reply::{NoAnswer, Reply, reply};
 use crate::shard::types::tail::TailError;
 use crate::shard::{self};
-use crate::state::growing_rules::LOG_TRIMMED;
+use crate::state::growing_rules::{LOG_HEADER_BYTES, LOG_TRIMMED};
 use crate::state::manifest::{CallAttempt, Refusal};
 use crate::uring::{Core, sleep};
 
 /// Number of times that a stream may miss a majority beside a live leader. Its holders may have given it up for good.
 const STREAM_FAILURES_MAX: u32 = 3;
 
+/// Longest wait for the record after a new checkpoint, whose header shows that a record begins there.
+const NEXT_RECORD_TIME: Nanos = Nanos::SECOND;
 /// Reason why a commit may not cover its records.
 const GAP: &str = "an earlier commit has failed, and its records are in no file";
 
@@ -165,6 +168,7 @@ impl<'a> Commit<'a> {
         if !self.shard.replica.has_new_formats() {
             check_level(&self.shared.files.shard).await?;
         }
+        self.check_place().await?;
         let has_streams = self.batch.contents.iter().any(|one| matches!(one, PutContent::Streamed { .. }));
         let mut backoff = BACKOFF;
         let mut stream_failures = 0;
@@ -188,6 +192,27 @@ impl<'a> Commit<'a> {
             sleep(backoff.next_delay()).await;
         }
         unreachable!("the numbers do not end")
+    }
+
+    /// Refuses a checkpoint inside of a record, at which no reader could begin.
+    async fn check_place(&self) -> Result<(), LogError> {
+        let (end, checkpoint) = {
+            let state = self.shared.lock();
+            (LogPosition::new(state.number, state.bytes), state.commits.checkpoint.position)
+        };
+        let Some(position) = self.covers.filter(|at| *at > checkpoint && *at != end && at.offset > 0) else {
+            return Ok(());
+        };
+        let is_in_last_header =
+            position.file == end.file && position.offset + LOG_HEADER_BYTES as u64 > end.offset;
+        let mut reader = LogReader::new(self.shared.files.clone(), position, None).telling_files();
+        // The next record may never become durable, as on full disks. Only a wrong header counts.
+        match is_in_last_header
+            || matches!(reader.next(NEXT_RECORD_TIME).await, Err(LogError::Position { .. }))
+        {
+            true => Err(LogError::Position { position }),
+            false => Ok(()),
+        }
     }
 
     /// Makes one attempt, and finds its outcome. After an inner error, the attempt has changed nothing.

@@ -89,7 +89,7 @@ impl Files {
     pub(crate) fn is_written_by(&self, shard: &shard::Shard, node: NodeId) -> bool {
         let state = shard.replica.manifest();
         let mut own = state.all_growing().filter(|file| self.number(&file.path).is_some());
-        own.any(|file| file.writer == node && !shard.tails.is_completed(&file.path))
+        own.any(|file| file.writer == node && shard.tails.hears_engine(&file.path))
     }
 
     /// Lists the files, with every change that was committed before the call.

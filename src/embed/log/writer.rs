@@ -140,9 +140,9 @@ impl Log {
         let bytes = (record.len() <= WAL_RECORD_BYTES_MAX).then(|| encode_log_record(record));
         let mut state = self.shared.lock();
         let is_busy = state.unseen_refusals > 0 || state.queue.appends.len() >= TAIL_APPENDS_MAX;
-        let error = match (bytes, &state.tail) {
+        let error = match (bytes, state.epoch()) {
             (None, _) => LogError::TooLarge { bytes: record.len() },
-            (_, Err(error)) => return refused(error.clone()),
+            (_, Err(error)) => return refused(error),
             _ if state.has_hole => return refused(LogError::Refused { why: HOLE.to_owned() }),
             _ if state.lacks_space => LogError::DiskFull,
             (Some(bytes), _) if is_busy || state.queue.bytes + bytes.len() > TAIL_QUEUED_BYTES_MAX => {

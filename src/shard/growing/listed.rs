@@ -129,10 +129,11 @@ impl Tails {
         }
     }
 
-    /// Returns whether this node's copy was last written by a completion, and not by an engine.
-    pub(crate) fn is_completed(&self, path: &str) -> bool {
-        let last = self.get(path).map(|tail| tail.state.borrow().copy.history.last().0);
-        last.is_some_and(|term| term == Term::completion(term.epoch))
+    /// Returns whether this node's copy has lately heard from a writer that is an engine, and no completion.
+    pub(crate) fn hears_engine(&self, path: &str) -> bool {
+        let heard = self.get(path).filter(|tail| tail.is_heard());
+        let last = heard.map(|tail| tail.state.borrow().copy.history.last().0);
+        last.is_some_and(|term| term != Term::completion(term.epoch))
     }
 
     /// Returns the entry of a path, as far as this node has applied the log.

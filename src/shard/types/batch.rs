@@ -227,8 +227,17 @@ impl Batch {
     pub(crate) fn below(mut self, prefix: &str) -> Self {
         let conditions = self.conditions.iter_mut().filter_map(Condition::path_mut);
         let paths = self.steps.iter_mut().flat_map(Step::paths_mut).flatten();
-        paths.chain(conditions).for_each(|path| path.insert_str(0, prefix));
-        self
+        let mut has_prefix = false;
+        for path in paths.chain(conditions) {
+            has_prefix |= path.starts_with(prefix);
+            path.insert_str(0, prefix);
+        }
+        // The deletion of such a path would succeed, and change nothing.
+        if has_prefix {
+            self.wrong("a journal takes the names of its files, and not their whole paths")
+        } else {
+            self
+        }
     }
 
     /// Returns the changes and the conditions as a new batch, with other contents for the puts.

@@ -7,7 +7,7 @@ use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::growing_rules::log_path;
 use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
-use ringway::{Batch, JournalWriter, LogError, NodeId, ShardId};
+use ringway::{Batch, JournalStep, JournalWriter, LogError, NodeId, ShardId, block_on};
 use support::wait::{PATIENCE, until, until_some};
 
 use super::list::{List, leader, lease_lasts};
@@ -115,15 +115,19 @@ fn slow_on_full_disks_a_journal_reads_and_deletes_and_then_goes_on() {
 #[ignore = "CI tier"]
 fn slow_a_journal_without_a_writer_says_why() {
     let cluster = TestCluster::new(3);
-    let list = List::open(cluster.engine(1), List::options());
     let admin = cluster.engine(1).admin();
+    let rule = LeaseRule { mode: LeaseMode::Manual, silence_millis: 120_000, ..LeaseRule::default() };
+    admin.set_shard_lease(ShardId(0), LeaseKind::Writer, rule, PATIENCE).wait().expect("all run");
+    let _list = List::open(cluster.engine(1), List::options());
     until("node 2 has the lease", || {
         admin.hand_shard_lease_over(ShardId(0), LeaseKind::Writer, Some(NodeId(2)), PATIENCE).wait().is_ok()
     });
     until("the holder is named", || waits(&cluster, 1, "node 2 holds the writer lease"));
-    let lists = [list, List::open(cluster.engine(2), List::options())];
-    assert_eq!(leader(&lists).0, 1);
+    let mut journal = cluster.engine(2).journal("db").wait().expect("all run");
+    while !matches!(block_on(journal.next()), Ok(Some(JournalStep::Lead(_)))) {}
     until("the problem ends", || !waits(&cluster, 1, ""));
+    drop(journal);
+    until("the holder is named again", || waits(&cluster, 1, "node 2 holds the writer lease"));
     admin
         .set_shard_lease(ShardId(0), LeaseKind::Writer, LeaseRule::default(), PATIENCE)
         .wait()

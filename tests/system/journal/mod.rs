@@ -58,6 +58,8 @@ fn the_step_after_a_commit_has_its_files_and_the_stop_of_the_node_ends_the_steps
     assert_eq!(files["0/a"].info().labels, [("level".into(), "0".into())]);
     assert!(matches!(next(), Some(JournalStep::Record(record)) if record.position == later));
 
+    let by_path = writer.commit(Batch::new().delete(&files["0/a"].info().path)).wait();
+    assert!(matches!(by_path, Err(LogError::Batch(_))), "{by_path:?}");
     writer.commit(Batch::new().delete("0/a")).wait().expect("it leads");
     assert!(matches!(next(), Some(JournalStep::Files(now)) if now.len() == 1 && now.checkpoint() == covered));
     let mut rows = [0; 9];
@@ -73,11 +75,23 @@ fn a_wrong_name_or_shard_is_refused() {
     let cluster = TestCluster::new(1);
     let open =
         |shard, name| Journal::open(cluster.engine(1), ShardId(shard), name, LogOptions::default()).wait();
-    for name in ["", "../up", "/root", "a//b"] {
+    for name in ["", "../up", "/root", "a//b", "db/files", "db/wal/x"] {
         assert!(matches!(open(0, name), Err(LogError::Name { .. })), "{name:?}");
     }
     assert!(matches!(open(7, "db"), Err(LogError::Refused { why }) if why.contains('7')));
     assert_eq!(cluster.shard(1).writer(), None, "no lease was switched on");
+}
+
+/// Two journals of one name replaced each other's writers without end.
+#[test]
+fn a_second_opening_on_a_node_ends_the_first() {
+    let cluster = TestCluster::new(1);
+    let first = [List::open(cluster.engine(1), List::options())];
+    leader(&first);
+    let second = [List::open(cluster.engine(1), List::options())];
+    let [first] = first;
+    assert!(matches!(first.ended(), Err(LogError::Refused { why }) if why.contains("opened again")));
+    leader(&second);
 }
 
 /// A stop kept the lease, so each rolling restart stalled the writes as a crash does.

@@ -7,7 +7,7 @@ use ringway::growing_rules::log_path;
 use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
 use ringway::{
-    Batch, ChangeError, Condition, LocateError, LogError, LogPosition, PutStream, Shard, block_on,
+    Batch, ChangeError, Condition, LocateError, LogError, LogPosition, PutStream, Shard, TailError, block_on,
 };
 use support::wait::{PATIENCE, until};
 
@@ -39,6 +39,8 @@ fn a_replaced_writer_cannot_commit_and_the_next_one_finds_files_and_checkpoint()
     let done = log.commit(Batch::new().put("table", "ab").covers(checkpoint)).wait().expect("it writes");
     let refused = old.commit(late).wait();
     assert!(matches!(refused, Err(LogError::NotWriter { .. })), "{refused:?}");
+    let append = old.append(b"late").wait();
+    assert!(matches!(append, Err(LogError::NotWriter { why: TailError::Superseded { .. } })), "{append:?}");
 
     let shard = cluster.shard(3);
     let next = open(&shard, options());
@@ -136,6 +138,16 @@ fn a_batch_that_could_lose_records_is_refused() {
     let end = append(&log, 0..1)[0].0;
     let position = LogPosition::new(end.file, end.offset + 1);
     assert_eq!(log.commit(Batch::new().covers(position)).wait(), Err(LogError::Position { position }));
+    // No reader could begin inside of a record, be it the last one or not.
+    for _ in 0..2 {
+        for position in [3, 15].map(|before| LogPosition::new(end.file, end.offset - before)) {
+            assert_eq!(
+                log.commit(Batch::new().covers(position)).wait(),
+                Err(LogError::Position { position })
+            );
+        }
+        append(&log, 1..2);
+    }
     let why = |batch| refusal(log.commit(batch).wait().expect_err("it is refused")).to_string();
     assert!(why(Batch::new().register("own").covers(end)).contains("registers no file"));
     assert!(why(Batch::new().put("a", "").once("token")).contains("takes no token"));
