@@ -50,7 +50,10 @@ fn a_stream_reaches_the_peer_early_and_its_batch_happens_once() {
     let content = Vec::from_iter((0..MIB + 77).map(|at| (at % 251) as u8));
     let table = stream(engine, MILLIS);
     assert!(content.chunks(1000).all(|rows| write(table, rows) == Done));
-    assert_eq!(unsafe { ringway_stream_write(table, null(), 1) }, Invalid);
+    let short = stream(engine, MILLIS);
+    assert_eq!(unsafe { ringway_stream_write(short, null(), 1) }, Invalid);
+    assert_eq!(write(short, b"rest"), Refused, "the file lacks a byte");
+    unsafe { ringway_stream_free(short) };
     assert_eq!(unsafe { ringway_stream_new(engine, 0, MILLIS, null_mut()) }, Invalid);
     until("the peer has the first MiB", || {
         let drafts = fs::read_dir(peer.directory().with_file_name(".ringway/drafts"));
