@@ -82,22 +82,22 @@ faults! {
     slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 41_210, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 21_669, [Growing, Cut, Race, Partition];
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
-        "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
+        "acknowledged_records", TailUnpromised, 2228, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 622, [Growing, Partition, Race];
+        "late_acknowledgement", TailAcknowledgedAlone, 1004, [Growing, Partition, Race];
     slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 2298, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
-        "voters", TailLearnerDropped, 133_149, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
+        "voters", TailLearnerDropped, 194_978, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
-    slow_a_follower_that_takes_itself_for_current_is_found: "journal", LogEndUnasked, 1, [WriterLease, Journal];
+    slow_a_follower_that_takes_itself_for_current_is_found: "journal", LogEndUnasked, 13, [WriterLease, Journal];
     slow_a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 3, [];
     slow_an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 22, [Kill];
@@ -106,13 +106,13 @@ faults! {
     slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 143, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
-    slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 3, [Markers, HandOver];
+    slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
     slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 26, [Markers];
     slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 97, [Markers];
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 248, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
-        "named_bytes", ObjectSourceDropped, 12_355, [Objects, SlowDisk];
+        "named_bytes", ObjectSourceDropped, 458, [Objects, SlowDisk];
     slow_a_draft_without_a_flush_is_found:
         "named_bytes", DraftUnflushed, 11, [Objects, Streams];
     slow_a_draft_without_a_durable_name_is_found:
@@ -151,7 +151,7 @@ faults! {
         "bucket_ranges", NotesOutrun, 5642, [Trash, Buckets, Kill, Upgrade];
     slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 3233, [Trash, Buckets, Kill, Upgrade];
     slow_a_horizon_that_stays_behind_a_forgotten_version_is_found: "past", HorizonStays, 81, [Buckets, Kill];
-    slow_a_tick_that_breaks_a_promise_is_found: "promise", PromiseIgnored, 81, [Buckets, Kill];
+    slow_a_tick_that_breaks_a_promise_is_found: "promise", PromiseIgnored, 118, [Buckets, Kill];
     slow_a_tick_that_passes_a_hold_is_found: "holds", HoldIgnored, 128, [Buckets, Kill];
     slow_a_hold_behind_the_horizon_is_found: "holds", HoldBeyondHorizon, 81, [Buckets, Kill];
     slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 81, [Buckets, Kill];
