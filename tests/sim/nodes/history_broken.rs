@@ -50,7 +50,7 @@ fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 222);
+    is_found_from(121, Broken::LogLossForgotten, 166);
 }
 
 #[cfg(feature = "all-tests")]
@@ -65,7 +65,7 @@ fn slow_the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
-    is_found(Broken::ReversionIgnored, 6);
+    is_found(Broken::ReversionIgnored, 11);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
@@ -73,7 +73,7 @@ fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 18);
+    is_found(Broken::FoundedUnheard, 3);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
@@ -81,14 +81,14 @@ fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
-    is_found(Broken::RejoinRenews, 1);
+    is_found(Broken::RejoinRenews, 17);
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 19);
+    is_found(Broken::QuorumLossUnprobed, 13);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
@@ -105,7 +105,7 @@ fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
-    is_found_from(85, Broken::PlacementEarly, 101);
+    is_found_from(85, Broken::PlacementEarly, 90);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.

@@ -145,6 +145,6 @@ fn slow_a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
 #[ignore = "CI tier"]
 fn slow_a_copy_that_is_named_before_it_is_durable_is_found() {
     let attempt = |seed| going(seed, true, Sabotage::RenameWithoutDataSync).err();
-    let (_, found) = search("RenameWithoutDataSync", 27, 1..=100, attempt);
+    let (_, found) = search("RenameWithoutDataSync", 17, 1..=100, attempt);
     eprintln!("{}: {}", found.checker, found.what);
 }
