@@ -1,7 +1,8 @@
 //! Checkpoint of a log: the position up to which the files of its engine have the records.
 //!
-//! It is an object in the log's folder, so views and backups have it together with these files. A restore compares its
-//! content, and a node reads the same text in its label. Each commit puts it again, so its id names the last commit.
+//! The checkpoint is an object in the log's folder, so views and backups have it together with the engine's files.
+//! A restore compares the object's content, and a node reads the same text in the label. Each commit puts the object
+//! again, so the object's id names the last commit.
 
 use super::files::Files;
 use crate::base::ids::SegmentId;
