@@ -99,8 +99,7 @@ impl Replication {
     }
 
     /// Waits while a disk is full, and a past is about to give way.
-    async fn wait_for_past(&self) {
-        let until = Core::current().now().plus(PAST_GIVES_WAY);
+    async fn wait_for_past(&self, until: Nanos) {
         while self.lacks_space() && self.replica.past_seat.gives_way() && Core::current().now() < until {
             if self.replica.stops_within(PAST_LOOK).await {
                 return;
@@ -111,8 +110,9 @@ impl Replication {
 
     /// Grants room for the files of a batch, of which the log carries so many bytes.
     pub(crate) async fn admit_puts(&self, files: Room, logged: u64) -> Result<Grants<'_>, FullDisks> {
+        let until = Core::current().now().plus(PAST_GIVES_WAY);
         if self.lacks_space() {
-            Box::pin(self.wait_for_past()).await;
+            Box::pin(self.wait_for_past(until)).await;
         }
         // These files are committed, and will take their room.
         let waiting = self.waiting_in_log() as u64;
@@ -140,6 +140,10 @@ impl Replication {
             .grant(Room::of_bytes(logged), Reach::ToReserve)
             .await
             .ok_or_else(own)?;
+        // The announcements may have come meanwhile, because the put's own stream has filled the disks.
+        if self.lacks_majority_with_space() {
+            Box::pin(self.wait_for_past(until)).await;
+        }
         match self.lacks_majority_with_space() {
             true => Err(FullDisks::Others),
             false => Ok((for_files, for_log)),
