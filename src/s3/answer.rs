@@ -105,6 +105,8 @@ impl From<ChangeError> for Error {
         let code = match error {
             // A client that still waits shares its id with another process. SDKs retry this code, and no node does.
             _ if error.is_superseded() => Code::RequestTimeout,
+            // A client's next attempt begins a new stream.
+            _ if error == ChangeError::stream_closed() => Code::ServiceUnavailable,
             // A client knows nothing of the changes in a batch.
             ChangeError::Refused { why, .. } => return Code::InvalidArgument.because(why),
             ChangeError::Path { .. } => Code::InvalidArgument,
@@ -143,5 +145,11 @@ mod tests {
         let answer = empty(StatusCode::OK).with("content-disposition", name).with("expires", "a\r\nb: c");
         let headers = Vec::from_iter(answer.headers().values().map(HeaderValue::as_bytes));
         assert_eq!(headers, [name.as_bytes()]);
+    }
+
+    #[test]
+    fn a_stream_that_has_ended_with_its_shard_is_no_fault_of_the_server() {
+        assert_eq!(Error::from(ChangeError::stream_closed()).code, Code::ServiceUnavailable);
+        assert_eq!(Error::from(ChangeError::Disk { why: "EIO".to_owned() }).code, Code::InternalError);
     }
 }

@@ -125,12 +125,9 @@ impl Objects {
         asked.map_err(|error| with_path(error, first.unwrap_or_default()))
     }
 
-    /// Returns a stream of this shard, unless the shard was closed since. No further attempt could help then.
+    /// Returns a stream of this shard, unless the shard has stopped since. Only a new stream helps then.
     fn stream_named(&self, id: StreamName) -> Result<Rc<Feed>, ChangeError> {
-        self.open_streams.borrow().get(&id).and_then(Weak::upgrade).ok_or_else(|| ChangeError::Disk {
-            why: "the shard was closed on this node since the stream began; send the whole object again"
-                .to_owned(),
-        })
+        self.open_streams.borrow().get(&id).and_then(Weak::upgrade).ok_or_else(ChangeError::stream_closed)
     }
 
     /// Opens the stream that a batch's contents in memory and in files share.

@@ -328,6 +328,13 @@ impl ChangeError {
         *self == Self::refused(Refusal::Superseded)
     }
 
+    /// Returns the error of a put whose stream has ended with its shard. It is not retryable, because only a new stream
+    /// helps.
+    pub(crate) fn stream_closed() -> Self {
+        let why = "the shard was closed on this node since the stream began; send the whole object again";
+        Self::Disk { why: why.to_owned() }
+    }
+
     /// Returns the outcome of a change that is committed in spite of this error. `result.or_else(into_committed)`
     /// suits a caller that goes on without a majority.
     ///
