@@ -172,13 +172,14 @@ impl<T, E: From<NoAnswer>> Reply<T, E> {
         waiting
     }
 
-    /// Blocks this thread until the answer is there. Must not be used inside an asynchronous runtime.
+    /// Blocks this thread until the answer is there. Must not be used inside an asynchronous runtime: on the thread
+    /// of a guest core, the answer would never come.
     ///
     /// # Errors
     /// The request's errors. `Stopped` also means that an answer will never come.
     ///
     /// # Panics
-    /// Panics on the thread of a running core, because the core would wait for its own answer.
+    /// Panics within a task of a core, because the core would wait for its own answer.
     pub fn wait(self) -> Result<T, E> {
         block_on(self)
     }
