@@ -317,6 +317,8 @@ pub enum Broken {
     LogEndUnasked,
     /// A new writer compares a growing file only with the copies whose promises have come in time.
     LateCopyUnasked,
+    /// Bytes of a growing file that came from a single copy count as a second witness for it.
+    SpreadCopyVotes,
     /// A node keeps no ballast.
     BallastUnused,
     /// A file whose flush has failed counts as durable after the next flush.

@@ -147,7 +147,7 @@ kinds! {
     RotationWaits = "rotation_waits" Degraded after 10,
     /// A journal cannot read its files or get a writer, or the commit of a log is being repeated.
     JournalWaits = "journal_waits" Degraded after 10,
-    /// The quarantine has appends to a growing file that the cluster has gone on without.
+    /// The quarantine has appends to a growing file that the cluster has gone on without, or with other bytes.
     AppendsSetAside = "appends_set_aside" Notice after 0,
     /// A large part of a watched directory has vanished, and the deletions wait for a confirmation.
     DeletionsHeld = "deletions_held" Degraded after 0,

@@ -127,6 +127,10 @@ words! {
         Digest = 13, "digest";
         /// Replaces a range of the copy that other copies have outvoted. From level 20 on.
         Replace = 14, "replace";
+        /// Tells that a range which the copy will get has a single witness. From level 20 on.
+        Unconfirmed = 15, "unconfirmed";
+        /// Tells that a range of the copy is a witness again. From level 20 on.
+        Confirmed = 16, "confirmed";
     }
 }
 

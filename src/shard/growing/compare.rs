@@ -2,7 +2,10 @@
 //!
 //! Two copies have the same bytes as far as their histories agree. So the members hash a span of these bytes, and the
 //! digests are their votes. Where votes differ, the span shrinks to single pieces and all members are asked. The bytes
-//! of more than half of the votes then replace the others. Without such a majority the comparison fails.
+//! of the majority (`votes.rs`) then replace the others. Without a majority the comparison fails.
+//!
+//! Bytes with a single witness go on while a member is silent, because a file has to outlive the loss of a node. The
+//! copies that get them mark them as unconfirmed, so that they never outvote that member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,25 +16,24 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::elect::{ANSWER, Best, LINGER, no_quorum};
 use super::mend::{ask_range, read};
-use super::receive::{Answer, decode_begin, encode_begin};
-use super::state::{Tails, disk, unopened};
+use super::receive::encode_begin;
+use super::state::Tails;
 use super::tail::{Dispute, Tail};
+use super::votes::{Vote, Votes};
+use super::witness::{PIECE_BYTES, SPAN_BYTES, digest_of, has_bytes};
 use super::writing::Writing;
 use crate::base::broken::{self, Broken};
-use crate::base::digest::{Kernel, TreeHasher};
+use crate::base::digest::TreeHasher;
 use crate::base::ids::{Digest, Nanos, NodeId};
-use crate::base::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES, TAIL_REST};
+use crate::base::limits::TAIL_REST;
 use crate::base::log_target;
 use crate::base::problems::{Action, Problem, ProblemKind, advice};
-use crate::base::wire::{Tail as Step, TailAnswer, TailStep};
+use crate::base::wire::{TailAnswer, TailStep};
 use crate::net::transport::Stream;
 use crate::shard::types::tail::TailError;
-use crate::state::growing_rules::{History, is_log_file};
-use crate::uring::{Buffer, Core, Priority, Task, deadline, sleep, timeout, yield_now};
+use crate::state::growing_rules::{History, Unconfirmed, is_log_file};
+use crate::uring::{Core, Priority, Task, deadline, sleep, timeout};
 
-/// Number of bytes that one digest covers at most. A slow disk reads them within the time for an answer.
-pub(super) const SPAN_BYTES: u64 = 4 * CHUNK_BYTES as u64;
-const PIECE_BYTES: u64 = TAIL_PIECE_BYTES as u64;
 /// Time for the first answer of a member that nothing has heard of. A dead node delays an opening by that much.
 const UNHEARD_ANSWER: Nanos = Nanos::from_millis(500);
 /// Time after which the comparison of a backlog lets a piece go. The replica would end a stream that stays silent.
@@ -44,7 +46,7 @@ struct Comparison<'a> {
     history: History,
     /// Path and history, as each step names them.
     begin: Vec<u8>,
-    /// Whether the members know the steps `Digest` and `Replace`. Otherwise they send their bytes.
+    /// Whether the members know the steps from `Digest` on. Otherwise they send their bytes, and mark none.
     has_new_steps: bool,
     /// Offset from which an opening has just fetched the bytes, which are no vote. An opening has the turn.
     fetched_from: Option<u64>,
@@ -59,17 +61,18 @@ struct Comparison<'a> {
     has_settled: bool,
     /// Members that are asked only because bytes have a single vote.
     unheard: BTreeSet<NodeId>,
+    /// Members that may have the last span, and cannot read it.
+    unreadable: BTreeSet<NodeId>,
+    /// Bytes that had no two witnesses while a member was silent.
+    unconfirmed: Unconfirmed,
 }
 
-/// Digests of one span.
-struct Votes {
-    span: Range<u64>,
-    /// Digest of this node's bytes, unless it cannot read them.
-    own: Option<Digest>,
-    is_own_counted: bool,
-    others: BTreeMap<NodeId, Digest>,
-    /// Number of silent members whose copies were part of a dispute about these bytes.
-    disputing: usize,
+/// Answer of a member about a span.
+enum Told {
+    /// Vote for the bytes up to an offset.
+    Vote(u64, Vote),
+    NoBytes,
+    Unreadable,
 }
 
 impl Tails {
@@ -92,17 +95,21 @@ impl Tails {
         if comparison.run(0..best.history.len(), is_outbid).await? < best.history.len() && is_outbid() {
             return Err(no_quorum(1, 2));
         }
+        // The record of the new epoch is the first one that claims the fetched bytes.
+        let unconfirmed = comparison.unconfirmed.range();
+        tail.state.borrow_mut().add_unconfirmed(unconfirmed.start.max(own)..unconfirmed.end);
         tail.end_dispute();
         Ok(())
     }
 
-    /// Compares a writer's whole file before its seal. Waits for silent voters for a time.
+    /// Compares a writer's whole file before its seal. Waits for silent voters for a time. Returns whether all bytes
+    /// are confirmed.
     pub(super) async fn compare_sealed(
         &self,
         tail: &Tail,
         writing: &Writing,
         within: Nanos,
-    ) -> Result<(), TailError> {
+    ) -> Result<bool, TailError> {
         let until = Core::current().now().plus(within);
         while !is_log_file(tail.path.as_str()) && !writing.is_over() {
             let history = tail.state.borrow().copy.history.clone();
@@ -111,10 +118,10 @@ impl Tails {
             comparison.needed.extend(writing.voters().iter().map(|(node, _)| *node));
             match comparison.run_for(writing, range, || false).await {
                 Err(TailError::NoQuorum { .. }) if Core::current().now() < until => sleep(TAIL_REST).await,
-                done => return done.map(drop),
+                done => return done.map(|_| comparison.unconfirmed.is_empty()),
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Compares bytes that a replica lacks. The task returns the offset up to which they may be sent. It goes on when
@@ -134,54 +141,14 @@ impl Tails {
             let end = range.end.min(history.len());
             let until = Core::current().now().plus(BACKLOG_TIME);
             let others = &*writing.reached.borrow() - &BTreeSet::from([to]);
-            let comparison = Comparison::new(&tails, &tail, history, others);
+            let mut comparison = Comparison::new(&tails, &tail, history, others);
             let is_late = || Core::current().now() >= until;
             let reached = comparison.run_for(&writing, range.start..end, is_late).await.ok()?;
+            if !comparison.unconfirmed.is_empty() {
+                comparison.tell(to, TailStep::Unconfirmed, comparison.unconfirmed.range()).await?;
+            }
             Some(if reached < end { reached } else { range.end })
         })
-    }
-
-    /// Answers `TailStep::Digest`. It does not take the turn, so that appends go on.
-    pub(super) async fn serve_digest(&self, step: &Step<'_>) -> Option<Answer> {
-        let (path, history) = decode_begin(step.bytes)?;
-        let tail = self.get(path.as_str())?;
-        let end = tail.common(&history).min(step.end).min(step.at.saturating_add(SPAN_BYTES));
-        let digest = digest_of(self.replica.store.kernel(), &tail, step.at..end).await?;
-        let bytes = digest.0.to_vec();
-        (tail.common(&history) >= end).then(|| Answer { received: end, ..Answer::done(bytes) })
-    }
-
-    /// Takes `TailStep::Replace`.
-    pub(super) async fn take_replacement(&self, step: &Step<'_>) -> Option<()> {
-        let count =
-            usize::try_from(step.end.checked_sub(step.at).filter(|count| *count <= PIECE_BYTES)?).ok()?;
-        let (begin, sound) = step.bytes.split_at(step.bytes.len().checked_sub(count)?);
-        let (path, history) = decode_begin(begin)?;
-        let tail = self.get(path.as_str())?;
-        let _turn = tail.turn().await;
-        (tail.common(&history) >= step.end).then_some(())?;
-        self.replace_bytes(&tail, step.at, sound).await.ok()
-    }
-
-    /// Replaces bytes of a copy, and keeps the former ones in the quarantine. The caller has the turn.
-    async fn replace_bytes(&self, tail: &Tail, at: u64, sound: &[u8]) -> Result<(), TailError> {
-        if let Some(odd) = read(tail, at, sound.len()).await {
-            let kept = self.replica.store.quarantine.keep_outvoted(&tail.path, at, &odd).await;
-            tail.note("repaired", &kept);
-            kept.map_err(unopened)?;
-        }
-        // The write would extend a file that its engine has truncated.
-        if !has_bytes(tail, at + sound.len() as u64).await? {
-            return Ok(());
-        }
-        tail.mended_to.update(|end| end.max(at + sound.len() as u64));
-        self.overwrite(tail, at, sound).await.map_err(unopened)?;
-        tracing::warn!(
-            target: log_target::GROWING,
-            shard = %self.replica.id, path = %tail.path, offset = at, bytes = sound.len(),
-            "bytes of a growing file differed from the other copies; they are replaced, and kept in the quarantine"
-        );
-        Ok(())
     }
 }
 
@@ -205,6 +172,8 @@ impl<'a> Comparison<'a> {
             has_asked_all: false,
             has_settled: false,
             unheard: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
+            unconfirmed: Unconfirmed::default(),
         };
         comparison.ask_too(first);
         comparison
@@ -234,22 +203,21 @@ impl<'a> Comparison<'a> {
 
     /// Compares a range, and ends the writer if no majority tells the right bytes.
     async fn run_for(
-        self,
+        &mut self,
         writing: &Writing,
         range: Range<u64>,
         ends_early: impl Fn() -> bool,
     ) -> Result<u64, TailError> {
-        let tail = self.tail;
         let done = self.run(range, ends_early).await;
         if let Err(why @ TailError::Differs { .. }) = &done {
-            tail.end(writing, why.clone());
+            self.tail.end(writing, why.clone());
         }
         done
     }
 
     /// Compares a range, or its first spans. Returns the offset up to which that is done.
     async fn run(
-        mut self,
+        &mut self,
         Range { start: mut at, end }: Range<u64>,
         ends_early: impl Fn() -> bool,
     ) -> Result<u64, TailError> {
@@ -257,20 +225,21 @@ impl<'a> Comparison<'a> {
         while at < end && !self.tails.replica.is_stopped() {
             let is_alone = self.asked.is_empty() && self.slow.is_empty() && self.needed.is_empty();
             if is_alone && !self.ask_unheard() && self.tail.dispute.borrow().is_none() {
+                self.note_single(at..end);
                 return Ok(end);
             }
             let most = if self.has_new_steps { SPAN_BYTES } else { PIECE_BYTES };
             let mut votes = self.vote(at..end.min(at + most), false).await;
-            if votes.counted().count() < 2 && !self.slow.is_empty() {
+            if !votes.has_two_witnesses() && !self.slow.is_empty() {
                 self.ask_slow();
                 votes = self.vote(votes.span, false).await;
             }
-            if votes.counted().count() < 2 && self.ask_unheard() {
+            if !votes.has_two_witnesses() && self.ask_unheard() {
                 votes = self.vote(votes.span, false).await;
             }
             at = votes.span.end;
             match votes.is_unanimous() {
-                true => self.check_heard(&votes)?,
+                true => self.accept(&votes).await?,
                 false => self.settle(votes.span).await?,
             }
             if ends_early() {
@@ -294,12 +263,15 @@ impl<'a> Comparison<'a> {
                 break;
             }
             if votes.is_unanimous() {
-                self.check_heard(&votes)?;
+                self.accept(&votes).await?;
                 continue;
+            }
+            if !votes.has_two_witnesses() {
+                self.note_single(votes.span.clone());
             }
             let is_accepted =
                 self.tails.is_loss_accepted(self.tail.path.as_str(), self.history.last().0.epoch);
-            match votes.majority().or(votes.own.filter(|_| is_accepted)) {
+            match votes.majority().or(votes.own_digest().filter(|_| is_accepted)) {
                 Some(sound) => self.mend(&votes, sound).await?,
                 None => return Err(self.report(&votes)),
             }
@@ -307,14 +279,49 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Collects the digests of the longest beginning of a span that each copy has wholly or not at all.
+    /// Goes on with bytes in which no copy differs. Their marks end, unless a silent member may be a second witness.
+    async fn accept(&mut self, votes: &Votes) -> Result<(), TailError> {
+        self.check_heard(votes)?;
+        if !votes.has_two_witnesses() && self.note_single(votes.span.clone()) {
+            return Ok(());
+        }
+        self.tail.confirm(&self.history, votes.span.clone());
+        for (node, _) in votes.others.iter().filter(|(_, vote)| !vote.is_witness) {
+            let _confirmed_next_time = self.tell(*node, TailStep::Confirmed, votes.span.clone()).await;
+        }
+        Ok(())
+    }
+
+    /// Notes that bytes have no two witnesses. Returns whether that makes them unconfirmed.
+    fn note_single(&mut self, span: Range<u64>) -> bool {
+        let is_unconfirmed = self.has_new_steps && self.silent().next().is_some();
+        if is_unconfirmed && !broken::is(Broken::SpreadCopyVotes) {
+            self.unconfirmed.add(span);
+        }
+        is_unconfirmed
+    }
+
+    /// Takes a step that changes the mark of a member's copy. Returns `None` if it has failed.
+    async fn tell(&mut self, node: NodeId, step: TailStep, range: Range<u64>) -> Option<()> {
+        let mut stream = match self.asked.remove(&node).flatten() {
+            Some(stream) => stream,
+            None => timeout(ANSWER, self.tails.tail_stream(node)).await.ok()??,
+        };
+        let answer = ask_range(&mut stream, step, range, &self.begin).await?;
+        self.asked.insert(node, Some(stream));
+        (answer.answer == TailAnswer::Done).then_some(())
+    }
+
+    /// Collects the votes for the longest beginning of a span in which no copy ends, and no mark begins or ends.
     async fn vote(&mut self, mut span: Range<u64>, waits_for_all: bool) -> Votes {
         let own_end = self.fetched_from.unwrap_or(u64::MAX);
         let is_own_counted = span.start < own_end;
+        let mut is_witness = false;
         if is_own_counted {
             span.end = span.end.min(own_end);
+            (span.end, is_witness) = self.tail.state.borrow().unconfirmed().first_part(&span);
         }
-        let enough = if waits_for_all { usize::MAX } else { 2 - usize::from(is_own_counted) };
+        let enough = if waits_for_all { usize::MAX } else { 2 - usize::from(is_witness) };
         loop {
             let own = digest_of(self.tails.replica.store.kernel(), self.tail, span.clone());
             let (answers, own) = join(self.collect(span.clone(), enough), own).await;
@@ -322,19 +329,21 @@ impl<'a> Comparison<'a> {
                 span.end = end;
                 continue;
             }
-            let others = answers.into_iter().map(|(node, (_, digest))| (node, digest)).collect();
+            let others = answers.into_iter().map(|(node, (_, vote))| (node, vote)).collect();
+            let own = own.map(|digest| Vote { digest, is_witness });
             let disputing = self.disputing(&span);
             return Votes { span, own, is_own_counted, others, disputing };
         }
     }
 
-    /// Returns the digests of the members that have bytes of a span, and where these end. After `enough` digests of
+    /// Returns the votes of the members that have bytes of a span, and where these end. After `enough` witnesses of
     /// the whole span, an opening gives the other members as much time again. A writer waits for none of them.
-    async fn collect(&mut self, span: Range<u64>, enough: usize) -> BTreeMap<NodeId, (u64, Digest)> {
+    async fn collect(&mut self, span: Range<u64>, enough: usize) -> BTreeMap<NodeId, (u64, Vote)> {
         let asked = std::mem::take(&mut self.asked);
         let mut waiting = BTreeSet::from_iter(asked.keys().copied());
         let mut streams = BTreeMap::new();
         let mut answers = BTreeMap::new();
+        let mut unreadable = BTreeSet::new();
         let unheard = std::mem::take(&mut self.unheard);
         let time = |node| if unheard.contains(&node) { UNHEARD_ANSWER } else { ANSWER };
         let ask = async |node, stream| (node, timeout(time(node), self.ask(node, stream, &span)).await);
@@ -344,11 +353,17 @@ impl<'a> Comparison<'a> {
         let mut until = began.plus(ANSWER).plus(LINGER);
         while let Ok(Some((node, answer))) = deadline(until, asking.next()).await {
             waiting.remove(&node);
-            if let Ok(Some((stream, digest))) = answer {
+            if let Ok(Some((stream, told))) = answer {
                 streams.insert(node, Some(stream));
-                answers.extend(digest.map(|digest| (node, digest)));
+                match told {
+                    Told::Vote(end, vote) if (span.start + 1..=span.end).contains(&end) => {
+                        answers.insert(node, (end, vote));
+                    }
+                    Told::Unreadable => _ = unreadable.insert(node),
+                    Told::Vote(..) | Told::NoBytes => {}
+                }
             }
-            if answers.values().filter(|(end, _)| *end == span.end).count() >= enough {
+            if answers.values().filter(|(end, vote)| *end == span.end && vote.is_witness).count() >= enough {
                 let now = Core::current().now();
                 let is_opening = self.fetched_from.is_some();
                 until = until.min(if is_opening { now.plus(now.since(began).max(LINGER)) } else { now });
@@ -356,43 +371,45 @@ impl<'a> Comparison<'a> {
         }
         drop(asking);
         self.asked = streams;
+        self.unreadable = unreadable;
         self.slow.extend(waiting);
         answers
     }
 
-    /// Returns the stream to a member that answers, with its digest if it has bytes of the span.
-    async fn ask(
-        &self,
-        node: NodeId,
-        stream: Option<Stream>,
-        span: &Range<u64>,
-    ) -> Option<(Stream, Option<(u64, Digest)>)> {
+    /// Returns the stream to a member that answers, with its answer.
+    async fn ask(&self, node: NodeId, stream: Option<Stream>, span: &Range<u64>) -> Option<(Stream, Told)> {
         let mut stream = match stream {
             Some(stream) => stream,
             None => self.tails.tail_stream(node).await?,
         };
         let step = if self.has_new_steps { TailStep::Digest } else { TailStep::Fetch };
         let answer = ask_range(&mut stream, step, span.clone(), &self.begin).await?;
-        let digest = match self.has_new_steps {
-            _ if answer.answer != TailAnswer::Done => None,
-            true => Some((answer.received, Digest(answer.bytes.try_into().ok()?))),
-            false => Some((span.start + answer.bytes.len() as u64, self.digest(&answer.bytes))),
+        let told = match answer.bytes.split_first_chunk() {
+            _ if answer.answer != TailAnswer::Done => Told::NoBytes,
+            _ if !self.has_new_steps => {
+                let vote = Vote { digest: self.digest(&answer.bytes), is_witness: true };
+                Told::Vote(span.start + answer.bytes.len() as u64, vote)
+            }
+            Some((digest, flag)) => {
+                Told::Vote(answer.received, Vote { digest: Digest(*digest), is_witness: flag == [1] })
+            }
+            None => Told::Unreadable,
         };
-        Some((stream, digest.filter(|(end, _)| (span.start + 1..=span.end).contains(end))))
+        Some((stream, told))
     }
 
     /// Gives the sound bytes of a piece to each copy that has other ones.
     async fn mend(&mut self, votes: &Votes, sound: Digest) -> Result<(), TailError> {
         let span = &votes.span;
         let bytes = self.sound_bytes(votes, sound).await.ok_or_else(|| no_quorum(1, 2))?;
-        if votes.own != Some(sound) {
+        if votes.own_digest() != Some(sound) {
             let _turn = if self.fetched_from.is_none() { Some(self.tail.turn().await) } else { None };
             if self.is_current(span.end) {
                 self.tails.replace_bytes(self.tail, span.start, &bytes).await?;
             }
         }
         let replacement = [&self.begin[..], &bytes].concat();
-        for (node, _) in votes.others.iter().filter(|(_, digest)| **digest != sound) {
+        for (node, _) in votes.others.iter().filter(|(_, vote)| vote.digest != sound) {
             if !self.has_new_steps {
                 tracing::warn!(
                     target: log_target::GROWING,
@@ -417,7 +434,7 @@ impl<'a> Comparison<'a> {
         if let Some(own) = own.filter(|bytes| self.digest(bytes) == sound) {
             return Some(own);
         }
-        for (node, _) in votes.others.iter().filter(|(_, digest)| **digest == sound) {
+        for (node, _) in votes.others.iter().filter(|(_, vote)| vote.digest == sound) {
             let Some(Some(stream)) = self.asked.get_mut(node) else { continue };
             match ask_range(stream, TailStep::Fetch, span.clone(), &self.begin).await {
                 Some(answer) if self.digest(&answer.bytes) == sound => return Some(answer.bytes),
@@ -468,13 +485,17 @@ impl<'a> Comparison<'a> {
         let Some(dispute) = dispute.as_ref().filter(|dispute| span.contains(&dispute.offset)) else {
             return 0;
         };
-        let is_silent = |node: &NodeId| *node != self.tails.replica.node && !self.asked.contains_key(node);
+        self.silent().filter(|node| dispute.nodes.contains(node)).count()
+    }
+
+    /// Returns the other members that have not answered the last question, or cannot read their bytes.
+    fn silent(&self) -> impl Iterator<Item = NodeId> {
+        let is_silent = |node: &NodeId| !self.asked.contains_key(node) || self.unreadable.contains(node);
         self.tails
             .replica
             .members()
             .into_iter()
-            .filter(|node| dispute.nodes.contains(node) && is_silent(node))
-            .count()
+            .filter(move |node| *node != self.tails.replica.node && is_silent(node))
     }
 
     /// Returns whether the copy still has the compared history up to an offset.
@@ -487,43 +508,4 @@ impl<'a> Comparison<'a> {
         hasher.update(bytes);
         hasher.finish().root
     }
-}
-
-impl Votes {
-    fn counted(&self) -> impl Iterator<Item = Digest> {
-        self.own.filter(|_| self.is_own_counted).into_iter().chain(self.others.values().copied())
-    }
-
-    /// Returns whether no copy is known to differ from this node's.
-    fn is_unanimous(&self) -> bool {
-        self.disputing == 0 && self.others.values().all(|digest| Some(*digest) == self.own)
-    }
-
-    /// Returns the digest that more than half of the votes have.
-    fn majority(&self) -> Option<Digest> {
-        let all = self.counted().count() + self.disputing;
-        self.counted().find(|digest| 2 * self.counted().filter(|other| other == digest).count() > all)
-    }
-}
-
-/// Returns the digest of bytes of a copy. Returns `None` if there are none, or they cannot be read.
-async fn digest_of(kernel: Kernel, tail: &Tail, Range { start, end }: Range<u64>) -> Option<Digest> {
-    let file = tail.state.borrow().file.clone().filter(|_| start < end)?;
-    let piece = |at: u64| usize::try_from(end - at).unwrap_or(usize::MAX).min(CHUNK_BYTES);
-    let mut hasher = TreeHasher::new(kernel);
-    let mut buffer = Buffer::heap(piece(start));
-    for at in (start..end).step_by(CHUNK_BYTES) {
-        let (count, back) = tail.read_at(&file, buffer, piece(at), at).await;
-        (count == Ok(piece(at))).then_some(())?;
-        hasher.update(&back.memory()[..piece(at)]);
-        buffer = back;
-        yield_now().await;
-    }
-    Some(hasher.finish().root)
-}
-
-/// Returns whether the file of a copy reaches an offset.
-async fn has_bytes(tail: &Tail, end: u64) -> Result<bool, TailError> {
-    let Some(file) = tail.state.borrow().file.clone() else { return Ok(false) };
-    Ok(file.stat().await.map_err(disk)?.bytes >= end)
 }

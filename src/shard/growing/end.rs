@@ -1,7 +1,8 @@
 //! Ends the copy of a growing file when the file is sealed, deleted or removed.
 //!
 //! The seal of a listed file has every acknowledged append. That of an unlisted file may lack some. These are never
-//! dropped: they go to the quarantine, and are a problem while they are there.
+//! dropped: they go to the quarantine, and are a problem while they are there. So does a copy that differs from a
+//! segment whose bytes no second witness has confirmed.
 
 use std::rc::Rc;
 
@@ -20,6 +21,8 @@ use crate::uring::{Errno, Priority, sleep};
 
 /// Name of the label with the history of a segment that was replicated while it grew.
 pub const TAIL_LABEL: &str = "ringway.tail";
+/// Last character of that label if some bytes had no two witnesses at the seal, while a member was silent.
+pub(super) const UNCONFIRMED: char = '?';
 
 /// Interval between two looks at the appends in the quarantine.
 const LOOK: Nanos = Nanos::from_secs(5);
@@ -171,6 +174,13 @@ impl Tails {
     /// Sets the bytes aside that may be needed, and removes the rest. The caller has the turn.
     async fn clear_files(self: &Rc<Self>, tail: &Tail, end: &End) -> Result<(), TailError> {
         let (why, is_origin) = match end {
+            End::Registered(entry)
+                if is_unconfirmed(entry) && Box::pin(self.differs_from_segment(tail, entry)).await? =>
+            {
+                let why = "the file was sealed while this node was silent, and its copy has other bytes; one of the \
+                           two is damaged";
+                (Some(why), false)
+            }
             End::Registered(entry) | End::Deleted(entry) => {
                 let why =
                     "the path was registered without appends that this node had, which may be acknowledged";
@@ -237,5 +247,10 @@ impl Tails {
 
 /// Returns the history of a segment that a writer has sealed.
 pub(crate) fn sealed_history(entry: &Entry) -> Option<History> {
-    History::from_label(entry.label(TAIL_LABEL)?, entry.bytes)
+    History::from_label(entry.label(TAIL_LABEL)?.trim_end_matches(UNCONFIRMED), entry.bytes)
+}
+
+/// Returns whether the seal of a segment could not confirm all of its bytes.
+pub(super) fn is_unconfirmed(entry: &Entry) -> bool {
+    entry.label(TAIL_LABEL).is_some_and(|label| label.ends_with(UNCONFIRMED))
 }

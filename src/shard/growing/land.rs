@@ -3,9 +3,10 @@
 
 use std::rc::Rc;
 
-use super::end::End;
+use super::end::{End, is_unconfirmed};
 use super::state::{AGAIN, Tails};
 use super::tail::Tail;
+use super::witness::digest_of;
 use crate::base::ids::Nanos;
 use crate::base::log_target;
 use crate::state::manifest::Entry;
@@ -89,7 +90,11 @@ impl Tails {
         }
         tail.stop_writer(false);
         let is_engines = tail.state.borrow().is_writer && !tail.exceeds(entry) && !tail.is_owned();
-        if is_engines { Grown::Absent } else { Grown::Here(GrownCopy { tails: Rc::clone(self), tail }) }
+        if is_engines && !is_unconfirmed(entry) {
+            Grown::Absent
+        } else {
+            Grown::Here(GrownCopy { tails: Rc::clone(self), tail })
+        }
     }
 
     async fn land_tail(self: &Rc<Self>, tail: &Rc<Tail>, entry: &Rc<Entry>, want: &Want) -> Landing {
@@ -99,12 +104,20 @@ impl Tails {
             && timeout(LAST_BYTES, tail.changed.until(has_all)).await.is_err()
         {}
         let turn = tail.turn().await;
-        if tail.is_owned() && tail.state.borrow().is_writer && !tail.is_gone.get() {
-            // This node has named the file for a seal that did not win. If the disk refuses, the landing moves it.
-            let _fetched = self.have_copy(tail, 0).await;
+        if tail.state.borrow().is_writer && !tail.is_gone.get() {
+            // If the disk refuses a private copy, the landing moves the file to the quarantine.
+            if tail.is_owned() {
+                // This node has named the file for a seal that did not win.
+                let _fetched = self.have_copy(tail, 0).await;
+            } else if is_unconfirmed(entry) && tail.claim_only_what_is_there().await.is_ok() {
+                // The record has to name the private copy, so that a start compares it too.
+                if self.have_copy(tail, tail.place().offset).await.is_ok() {
+                    let _reported = tail.flush().await;
+                }
+            }
         }
         let is_usable = !tail.is_gone.get() && !tail.state.borrow().is_writer && !tail.exceeds(entry);
-        let is_landed = is_usable && self.land_copy(tail, want).await;
+        let is_landed = is_usable && self.land_copy(tail, entry, want).await;
         // A copy that has not become staged data may be the last one. It ends when the segment is here.
         let is_kept = is_usable
             && !is_landed
@@ -128,8 +141,14 @@ impl Tails {
     }
 
     /// Returns whether the copy has landed as the segment. The caller has the turn.
-    async fn land_copy(&self, tail: &Tail, want: &Want) -> bool {
+    async fn land_copy(&self, tail: &Tail, entry: &Entry, want: &Want) -> bool {
         if tail.restore().await.is_err() {
+            return false;
+        }
+        // A fetch would overwrite staged bytes that differ, and these may be the sound ones.
+        if is_unconfirmed(entry)
+            && Box::pin(digest_of(self.replica.store.kernel(), tail, 0..want.len)).await != Some(want.root)
+        {
             return false;
         }
         let hasher = tail.state.borrow().hasher.clone().filter(|hasher| hasher.len() == want.len);

@@ -7,10 +7,10 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::compare::SPAN_BYTES;
 use super::receive::{Answer, decode_begin, encode_begin};
 use super::state::{AGAIN, Tails};
 use super::tail::Tail;
+use super::witness::SPAN_BYTES;
 use super::writing::Writing;
 use crate::base::ids::{Nanos, NodeId};
 use crate::base::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};

@@ -17,7 +17,7 @@
 //! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
 //! | `follow` | reads growing files, and the segments that they have become |
 //! | `mend` | verifies the records in the files of a log, and repairs them from other members |
-//! | `compare` | compares the copies of other files, and mends those that a majority outvotes |
+//! | `compare`, `votes`, `witness` | compare the copies of other files, and mend those that a majority outvotes |
 //! | `backup` | finds the ends up to which a backup reads the files |
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
 //! | `absent` | files of which this node has no copy |
@@ -49,6 +49,8 @@ mod state;
 mod survey;
 mod tail;
 mod voters;
+mod votes;
+mod witness;
 mod write;
 mod writing;
 

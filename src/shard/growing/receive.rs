@@ -152,10 +152,9 @@ impl Tails {
             },
             TailStep::Fetch => self.serve_range(step).await.map_or_else(Answer::refused, Answer::done),
             TailStep::Digest => Box::pin(self.serve_digest(step)).await.unwrap_or_else(Answer::refused),
-            TailStep::Replace => match Box::pin(self.take_replacement(step)).await {
-                Some(()) => Answer::done(Vec::new()),
-                None => Answer::refused(),
-            },
+            TailStep::Replace => Answer::of_step(Box::pin(self.take_replacement(step)).await),
+            TailStep::Unconfirmed => Answer::of_step(Box::pin(self.take_unconfirmed(step)).await),
+            TailStep::Confirmed => Answer::of_step(self.take_confirmed(step)),
             TailStep::AcceptLoss => match std::str::from_utf8(step.bytes) {
                 Ok(path) if self.note_accepted_loss(path, step.epoch) => Answer::done(Vec::new()),
                 Ok(_) | Err(_) => Answer::refused(),
@@ -335,6 +334,10 @@ impl Answer {
 
     pub(super) fn done(bytes: Vec<u8>) -> Self {
         Self { answer: TailAnswer::Done, bytes, ..Self::refused() }
+    }
+
+    fn of_step(taken: Option<()>) -> Self {
+        taken.map_or_else(Self::refused, |()| Self::done(Vec::new()))
     }
 
     fn refused() -> Self {

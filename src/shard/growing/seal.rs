@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::advanced::Advanced;
 use super::elect::no_quorum;
-use super::end::{TAIL_LABEL, sealed_history};
+use super::end::{TAIL_LABEL, UNCONFIRMED, sealed_history};
 use super::state::{Tails, disk};
 use super::tail::Tail;
 use super::writing::Writing;
@@ -132,14 +132,15 @@ impl Tails {
         writing.wanted.set(expected);
         tail.changed.notify();
         self.until_sealable(&tail, &writing, expected, within).await?;
-        Box::pin(self.compare_sealed(&tail, &writing, within)).await?;
+        let is_confirmed = Box::pin(self.compare_sealed(&tail, &writing, within)).await?;
         // The writer may have ended meanwhile, or have opened the file again.
         self.until_sealable(&tail, &writing, expected, within).await?;
         let history = tail.state.borrow().copy.history.clone();
         if history.len() != expected {
             return Err(TailError::Short { expected, found: history.len() });
         }
-        let label = history.to_label();
+        let mut label = history.to_label();
+        label.extend((!is_confirmed).then_some(UNCONFIRMED));
         let epoch = writing.claim.get().ballot.epoch;
         Ok(Seal { tail, writing: held, history, label, epoch })
     }

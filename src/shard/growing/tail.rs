@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::rc::Rc;
 
 use super::writing::{Claim, Writing};
@@ -11,7 +12,9 @@ use crate::base::limits::{TAIL_MARKS_MAX, TAIL_SILENCE};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::shard::replica::Replica;
 use crate::shard::types::tail::TailError;
-use crate::state::growing_rules::{Ballot, Copy, History, Listing, RedoLog, TailPlace, Term, Unflushed};
+use crate::state::growing_rules::{
+    Ballot, Copy, History, Listing, RedoLog, TailPlace, Term, Unconfirmed, Unflushed,
+};
 use crate::state::manifest::Entry;
 use crate::store::segment::RelativePath;
 use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore};
@@ -131,6 +134,16 @@ impl State {
         self.listing.iter_mut().for_each(|listing| listing.is_partial = is_partial);
     }
 
+    /// Returns the bytes that are no witness in a comparison.
+    pub(super) fn unconfirmed(&self) -> Unconfirmed {
+        self.listing.unwrap_or_default().unconfirmed
+    }
+
+    /// Notes that bytes are no witness. The next record says so.
+    pub(super) fn add_unconfirmed(&mut self, bytes: Range<u64>) {
+        self.listing.iter_mut().for_each(|listing| listing.unconfirmed.add(bytes.clone()));
+    }
+
     /// Returns the number of the copy's bytes that a majority is known to have durably.
     pub(super) fn majority(&self) -> u64 {
         self.listing.map_or(0, |listing| listing.majority.min(self.copy.history.len()))
@@ -168,7 +181,10 @@ impl State {
     pub(super) fn truncated_to(&mut self, len: u64) {
         self.marks.retain(|(mark, _)| *mark <= len);
         self.end = len;
-        self.listing.iter_mut().for_each(|listing| listing.majority = listing.majority.min(len));
+        if let Some(listing) = &mut self.listing {
+            listing.majority = listing.majority.min(len);
+            listing.unconfirmed.remove(len..u64::MAX);
+        }
     }
 
     /// Returns the bytes that a reader at this offset lacks, and for how long it has lacked the first of them.
@@ -231,6 +247,15 @@ impl Tail {
     pub(super) fn end_dispute(&self) {
         if self.dispute.take().is_some() {
             self.damage.clear();
+        }
+    }
+
+    /// Notes that bytes of a history are a witness again, if the copy still has them. The next record says so.
+    pub(super) fn confirm(&self, history: &History, bytes: Range<u64>) {
+        if self.common(history) >= bytes.end
+            && let Some(listing) = &mut self.state.borrow_mut().listing
+        {
+            listing.unconfirmed.remove(bytes);
         }
     }
 

@@ -260,7 +260,7 @@ impl History {
     }
 
     /// Returns the terms that have bytes and the last term, as a text for a segment's label: `epoch.generation@start`,
-    /// with commas. The oldest terms are left out if the text would be too long for a label.
+    /// with commas. The oldest terms are left out if the text would leave no byte of a label free.
     #[must_use]
     pub fn to_label(&self) -> String {
         let mut label = String::new();
@@ -271,7 +271,7 @@ impl History {
                 continue;
             }
             let longer = format!("{epoch}.{generation}@0{later}");
-            if longer.len() > LABEL_BYTES_MAX {
+            if longer.len() >= LABEL_BYTES_MAX {
                 break;
             }
             (label, later, end) = (longer, format!(",{epoch}.{generation}@{start}{later}"), *start);

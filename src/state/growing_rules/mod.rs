@@ -29,6 +29,7 @@ mod redo_tests;
 mod spread;
 #[cfg(test)]
 mod tests;
+mod unconfirmed;
 mod unflushed;
 
 pub use copy::{Ballot, Copy};
@@ -42,4 +43,5 @@ pub use progress::{Progress, VoterSet};
 pub use record::{Listing, TailRecord};
 pub use redo::{REDO_START, RedoEntry, RedoLog};
 pub use spread::{Reach, Spread};
+pub use unconfirmed::Unconfirmed;
 pub use unflushed::Unflushed;

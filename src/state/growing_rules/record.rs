@@ -8,6 +8,7 @@ use crate::base::wire::{Reader, Writer};
 use super::copy::{Ballot, Copy};
 use super::history::History;
 use super::redo::REDO_START;
+use super::unconfirmed::Unconfirmed;
 
 const MAGIC: [u8; 8] = *b"RWYTAIL\0";
 const VERSION: u32 = 1;
@@ -15,6 +16,8 @@ const VERSION: u32 = 1;
 const VERSION_WITH_BYTES: u32 = 2;
 /// Version of the record of a file that the manifest lists.
 const VERSION_LISTED: u32 = 3;
+/// Version of such a record if the copy has unconfirmed bytes.
+const VERSION_UNCONFIRMED: u32 = 4;
 
 /// State of a copy whose file has an entry in the manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,6 +32,8 @@ pub struct Listing {
     pub majority: u64,
     /// Random number that the entries of the record's redo log repeat, or 0 if there are none.
     pub salt: u64,
+    /// Bytes that are no witness in a comparison of the copies.
+    pub unconfirmed: Unconfirmed,
 }
 
 /// Record of a copy in one slot (docs/internals/formats.md).
@@ -59,7 +64,8 @@ impl TailRecord {
         let mut writer = Writer::new(&mut out);
         writer.put(&MAGIC);
         let version = match self.listing {
-            Some(_) => VERSION_LISTED,
+            Some(listing) if listing.unconfirmed.is_empty() => VERSION_LISTED,
+            Some(_) => VERSION_UNCONFIRMED,
             None if self.last_bytes.is_empty() => VERSION,
             None => VERSION_WITH_BYTES,
         };
@@ -70,12 +76,16 @@ impl TailRecord {
         writer.u64(self.copy.promised.node.0);
         self.copy.history.write(&mut writer).expect("a history has a bounded number of terms");
         writer.bytes(self.path.as_bytes(), PATH_BYTES_MAX).expect("a path has a bounded length");
-        if let Some(Listing { id, is_partial, is_owned, majority, salt }) = self.listing {
+        if let Some(Listing { id, is_partial, is_owned, majority, salt, unconfirmed }) = self.listing {
             writer.u64(id.0);
             writer.u8(u8::from(is_partial));
             writer.u8(u8::from(is_owned));
             writer.u64(majority);
             writer.u64(salt);
+            if version == VERSION_UNCONFIRMED {
+                writer.u64(unconfirmed.range().start);
+                writer.u64(unconfirmed.range().end);
+            }
         }
         if version == VERSION_WITH_BYTES {
             writer.bytes(&self.last_bytes, TAIL_SLOT_BYTES).expect("only few bytes are kept");
@@ -91,7 +101,7 @@ impl TailRecord {
         let mut reader = Reader::new(slot);
         let magic = reader.array::<8>().ok()?;
         let version = reader.u32().ok()?;
-        let is_ours = magic == MAGIC && (VERSION..=VERSION_LISTED).contains(&version);
+        let is_ours = magic == MAGIC && (VERSION..=VERSION_UNCONFIRMED).contains(&version);
         let is_writer = match reader.u32().ok().filter(|_| is_ours)? {
             0 => false,
             1 => true,
@@ -101,7 +111,8 @@ impl TailRecord {
         let promised = Ballot { epoch: reader.u64().ok()?, node: NodeId(reader.u64().ok()?) };
         let history = History::read(&mut reader).ok()?;
         let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
-        let listing = if version == VERSION_LISTED { Some(Listing::read(&mut reader)?) } else { None };
+        let listing =
+            if version >= VERSION_LISTED { Some(Listing::read(&mut reader, version)?) } else { None };
         let last_bytes = match version {
             VERSION_WITH_BYTES => {
                 reader.bytes(TAIL_SLOT_BYTES).ok().filter(|bytes| !bytes.is_empty())?.to_vec()
@@ -140,11 +151,17 @@ impl TailRecord {
 }
 
 impl Listing {
-    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+    fn read(reader: &mut Reader<'_>, version: u32) -> Option<Self> {
         let id = LogIndex(reader.u64().ok().filter(|id| *id > 0)?);
         let mut flag = || reader.u8().ok().filter(|flag| *flag <= 1).map(|flag| flag == 1);
         let is_partial = flag()?;
         let is_owned = flag()?;
-        Some(Self { id, is_partial, is_owned, majority: reader.u64().ok()?, salt: reader.u64().ok()? })
+        let majority = reader.u64().ok()?;
+        let salt = reader.u64().ok()?;
+        let mut unconfirmed = Unconfirmed::default();
+        if version == VERSION_UNCONFIRMED {
+            unconfirmed.add(Some(reader.u64().ok()?..reader.u64().ok()?).filter(|range| !range.is_empty())?);
+        }
+        Some(Self { id, is_partial, is_owned, majority, salt, unconfirmed })
     }
 }

@@ -5,8 +5,8 @@ use crate::base::ids::NodeId;
 use crate::base::wire::{Reader, Writer};
 
 use super::{
-    Ballot, Copy, Election, History, Progress, Resumed, TailPlace, TailRecord, Term, Unflushed, VoterSet,
-    quorum,
+    Ballot, Copy, Election, History, Progress, Resumed, TailPlace, TailRecord, Term, Unconfirmed, Unflushed,
+    VoterSet, quorum,
 };
 
 /// Numbers that follow from a seed.
@@ -324,6 +324,37 @@ fn a_quorum_meets_every_set_that_makes_appends_durable_and_every_other_quorum() 
             let needed = quorum(count, durable);
             assert!(needed + durable > count && 2 * needed > count && needed <= count, "{count} {durable}");
         }
+    }
+}
+
+#[test]
+fn no_unconfirmed_byte_is_forgotten_and_a_pass_over_all_parts_confirms_them() {
+    for seed in 0..200 {
+        let mut chance = Chance(seed);
+        let mut marked = Unconfirmed::default();
+        let mut model = [false; 24];
+        for _ in 0..8 {
+            let range = chance.below(25)..chance.below(25);
+            let is_added = chance.below(3) > 0;
+            range.clone().for_each(|at| model[at as usize] = is_added);
+            if is_added {
+                marked.add(range)
+            } else {
+                marked.remove(range)
+            }
+            assert!((0..24).all(|at| !model[at as usize] || marked.range().contains(&at)), "seed {seed}");
+        }
+        let mut at = 0;
+        while at < 24 {
+            let (end, is_confirmed) = marked.first_part(&(at..24.min(at + 1 + chance.below(9))));
+            assert!(
+                end > at && (at..end).all(|at| marked.range().contains(&at) != is_confirmed),
+                "seed {seed}"
+            );
+            marked.remove(at..end);
+            at = end;
+        }
+        assert_eq!(marked, Unconfirmed::default(), "seed {seed}");
     }
 }
 

@@ -327,7 +327,7 @@ fn the_times_of_verification_are_written_and_read_as_their_vector() {
 #[test]
 fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
     let (entries, vectors) = (vectors(&text(), "tail-entry"), vectors(&text(), "tail-record"));
-    let [vector, with_bytes, listed] = &vectors[..] else { panic!("three records") };
+    let [vector, with_bytes, listed, unconfirmed] = &vectors[..] else { panic!("four records") };
     let mut history = History::default();
     history.begin(Term { epoch: 9, generation: 0 });
     history.extend(4096);
@@ -348,10 +348,14 @@ fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
     assert_eq!(record.encode(), with_bytes.bytes());
     assert_eq!(TailRecord::decode(&with_bytes.bytes()), Some(record.clone()));
     let salt = 0x0807_0605_0403_0201;
-    let listing = Listing { id: LogIndex(8), is_partial: false, is_owned: true, majority: 4096, salt };
+    let listing = Listing { id: LogIndex(8), is_owned: true, majority: 4096, salt, ..Listing::default() };
     let record = TailRecord { last_bytes: Vec::new(), listing: Some(listing), ..record };
     assert_eq!(record.encode(), listed.bytes());
-    assert_eq!(TailRecord::decode(&listed.bytes()), Some(record));
+    assert_eq!(TailRecord::decode(&listed.bytes()), Some(record.clone()));
+    let listing = Listing { is_owned: false, unconfirmed: (4096..4102).into(), ..listing };
+    let record = TailRecord { listing: Some(listing), ..record };
+    assert_eq!(record.encode(), unconfirmed.bytes());
+    assert_eq!(TailRecord::decode(&unconfirmed.bytes()), Some(record));
     let entry = RedoEntry { salt, number: 5, at: 4102, majority: 4102, bytes: b"record" };
     assert_eq!(entry.encode(), entries[0].bytes());
     assert_eq!(RedoEntry::decode(&entries[0].bytes(), salt), Some(entry));

@@ -62,6 +62,12 @@ pub async fn open_growing(store: &Store, path: &RelativePath, create: bool) -> R
     Ok(file)
 }
 
+/// Opens the file that a seal has left at a path, for reading.
+pub(crate) async fn open_sealed(store: &Store, path: &RelativePath) -> Result<File, DiskError> {
+    let folder = store.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+    folder.open(path.name(), OpenOptions::default()).await.map_err(failed(Doing::Open, path))
+}
+
 /// Moves the file of a former writer to quarantine, if it still has its name and is no segment. With a reason, its
 /// appends are listed by `appends_set_aside`. `opened` is the index at which the log has listed the growing file.
 ///

@@ -12,8 +12,9 @@ use crate::nodes::broken::with;
 use crate::nodes::checks::Found;
 use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
-use crate::simulator::{Fault, Loss, Rng, Rule};
+use crate::simulator::{Fault, Loss, OpKind, Rng, Rule};
 
+use super::kept::failing;
 use super::{PATH, Tails, file, tails_folder};
 
 const WRITER: NodeId = NodeId(1);
@@ -211,6 +212,136 @@ fn slow_a_sound_copy_counts_although_its_promise_is_late() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| finds_rot_beside_a_slow_disk(seed).map(|is| assert!(is)));
     let is_missed = |seed| finds_rot_beside_a_slow_disk(seed) == Ok(false);
     assert!(with(Broken::LateCopyUnasked, || (1..=4).any(is_missed)));
+}
+
+impl Scene {
+    /// Lets the rot of one copy reach node 3 while the sound copy is cut off. Returns the node with that copy, and the
+    /// writer. By the seed, node 3 fetches the rot or is sent it.
+    fn of_spread_rot(seed: u64) -> Result<(Self, NodeId, Tail), Found> {
+        let (mut scene, tail) = Self::of(3, seed, Some(THIRD))?;
+        drop(tail);
+        scene.tails.cluster.go_on(secs(1))?;
+        let (odd, silent) = if seed % 4 < 2 { (WRITER, SECOND) } else { (SECOND, WRITER) };
+        scene.rot(odd, scene.offset);
+        scene.tails.cluster.sim.heal();
+        scene.tails.cluster.sim.partition(&[silent], &[odd, THIRD]);
+        let tail = scene.open(if seed.is_multiple_of(2) { THIRD } else { odd })?.expect("a majority runs");
+        assert_eq!(scene.tails.cluster.answer_of(tail.wait_durable(2, secs(20)))?, Ok(2));
+        assert!(scene.copy_on(THIRD) == scene.copy_on(odd) && scene.copy_on(odd) != scene.sound);
+        Ok((scene, silent, tail))
+    }
+
+    fn quarantine_has_sound_bytes(&self, node: NodeId) -> bool {
+        let disk = &self.tails.cluster.sim.host(node).disk;
+        let kept = disk.paths(&tails_folder().replace("tails", "quarantine"));
+        kept.iter().any(|path| disk.file(path).as_ref() == Some(&self.sound))
+    }
+}
+
+/// Returns whether the sound copy outlasts the return of its node and the next opening.
+fn sound_copy_outlasts_spread_rot(seed: u64) -> Result<bool, Found> {
+    let (mut scene, silent, tail) = Scene::of_spread_rot(seed)?;
+    drop(tail);
+    scene.tails.cluster.power_cut_with(THIRD, Loss::Drawn, millis(100));
+    scene.tails.cluster.go_on(secs(3))?;
+    scene.tails.cluster.sim.heal();
+    scene.tails.cluster.go_on(secs(10))?;
+    let opened = scene.open(NodeId(1 + seed % 3))?;
+    scene.tails.cluster.go_on(REPORTED_WITHIN)?;
+    let is_told = matches!(opened, Err(TailError::Differs { .. })) && scene.is_reported();
+    Ok(is_told && scene.copy_on(silent) == scene.sound)
+}
+
+/// The rotten copy and its own copy outvoted the sound one.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_rot_that_has_spread_does_not_outvote_the_copy_of_a_silent_node() {
+    seeds::campaign(Seeds::one_of(1..=12), |seed| sound_copy_outlasts_spread_rot(seed).map(|is| assert!(is)));
+    let is_outvoted = |seed| sound_copy_outlasts_spread_rot(seed) == Ok(false);
+    assert!(with(Broken::SpreadCopyVotes, || (1..=4).all(is_outvoted)));
+}
+
+/// The node answered, so it was taken for one without such bytes, and the rot became a second witness.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_copy_that_cannot_be_read_for_a_time_is_not_outvoted_either() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let (mut scene, silent, tail) = Scene::of_spread_rot(seed)?;
+        drop(tail);
+        let unreadable = failing(OpKind::Read, &scene.path_on(silent));
+        scene.tails.cluster.sim.fault(silent, unreadable);
+        scene.tails.cluster.sim.heal();
+        scene.tails.cluster.go_on(secs(10))?;
+        drop(scene.open(THIRD)?.expect("two copies are equal"));
+        scene.tails.cluster.sim.clear_faults(silent);
+        scene.assert_refused(THIRD)?;
+        assert!(scene.copy_on(silent) == scene.sound);
+        Ok(())
+    });
+}
+
+/// Returns whether the sound copy outlasts a seal of the rot.
+fn sound_copy_outlasts_sealed_rot(seed: u64) -> Result<bool, Found> {
+    let (mut scene, silent, tail) = Scene::of_spread_rot(seed)?;
+    // The silent copy then lacks the end of the file, so that it cannot be checked against the segment's root.
+    if seed % 8 >= 4 {
+        let writer = if seed.is_multiple_of(2) { THIRD } else { NodeId(3 - silent.0) };
+        scene.tails.cluster.sim.host(writer).disk.append(&file(), b"more");
+        tail.advance(BYTES as u64 + 4);
+    }
+    let sealing = tail.seal(NewSegment::at(PATH), ChangeOptions::default());
+    scene.tails.cluster.answer_of(sealing)?.expect("one silent node of three stops no seal");
+    scene.tails.cluster.sim.heal();
+    scene.tails.cluster.go_on(secs(30))?;
+    assert!(scene.copy_on(silent) == scene.copy_on(THIRD), "the segment has not landed");
+    Ok(scene.quarantine_has_sound_bytes(silent) && scene.tails.reports(silent, "appends_set_aside", PATH))
+}
+
+/// The fetch of the segment overwrote the sound bytes, and nothing told of them.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_silent_node_keeps_and_reports_its_copy_if_rot_was_sealed() {
+    seeds::campaign(Seeds::one_of(1..=8), |seed| sound_copy_outlasts_sealed_rot(seed).map(|is| assert!(is)));
+    assert_eq!(with(Broken::SpreadCopyVotes, || sound_copy_outlasts_sealed_rot(1)), Ok(false));
+}
+
+/// A failover without rot marks bytes too. That must raise no alarm, and must not keep later rot from being mended.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_sound_bytes_that_have_spread_are_confirmed_or_sealed_without_a_problem() {
+    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+        let (mut scene, tail) = Scene::of(3, seed, Some(THIRD))?;
+        drop(tail);
+        scene.tails.cluster.go_on(secs(1))?;
+        let (source, silent) = if seed % 4 < 2 { (WRITER, SECOND) } else { (SECOND, WRITER) };
+        scene.tails.cluster.sim.heal();
+        scene.tails.cluster.sim.partition(&[silent], &[source, THIRD]);
+        let tail = scene.open(source)?.expect("a majority runs");
+        assert_eq!(scene.tails.cluster.answer_of(tail.wait_durable(2, secs(20)))?, Ok(2));
+        if seed.is_multiple_of(2) {
+            scene.sound.extend(b"more");
+            scene.tails.cluster.sim.host(source).disk.append(&file(), b"more");
+            tail.advance(BYTES as u64 + 4);
+            let sealing = tail.seal(NewSegment::at(PATH), ChangeOptions::default());
+            scene.tails.cluster.answer_of(sealing)?.expect("one silent node of three stops no seal");
+            scene.tails.cluster.sim.heal();
+        } else {
+            drop(tail);
+            scene.tails.cluster.sim.heal();
+            scene.tails.cluster.go_on(secs(10))?;
+            drop(scene.open(source)?.expect("all copies are equal"));
+            scene.rot(source, scene.offset);
+            drop(scene.open(source)?.expect("the third copy is a witness again"));
+        }
+        scene.tails.cluster.go_on(secs(30))?;
+        assert!(scene.is_sound_everywhere() && !scene.is_reported());
+        assert!(!scene.tails.reports(silent, "appends_set_aside", PATH));
+        Ok(())
+    });
 }
 
 /// The bytes that a new writer has fetched are no second witness for their source.
