@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::steps::Journal;
+use super::watch::refuse_cuts;
 use crate::base::ids::{Nanos, ShardId};
 use crate::embed::log::{LogFiles, check_level};
 use crate::handles::engine::Engine;
@@ -41,7 +42,8 @@ impl Journal {
     /// that shard. So open the journal on every node whose duty includes writing.
     ///
     /// # Errors
-    /// The name is no path, the shard does not exist, or no majority answers within the options' time for an opening.
+    /// The name is no path, the shard does not exist or replicates cuts, or no majority answers within the options'
+    /// time for an opening.
     pub fn open(
         engine: &Engine,
         shard: ShardId,
@@ -60,6 +62,7 @@ impl Journal {
             }
             let has_lease = has_lease(&engine, shard, options.open_timeout).await?;
             check_level(&handle).await?;
+            refuse_cuts(&handle)?;
             if !has_lease {
                 let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
                 let set =

@@ -5,6 +5,7 @@ use std::sync::Weak;
 use crate::base::ids::SegmentId;
 use crate::base::problems::{Problem, ProblemKind};
 use crate::embed::log::{Checkpoint, Log, LogFiles};
+use crate::handles::shard::Shard;
 use crate::node::control::duties::next_lease_look;
 use crate::shard::types::log::LogError;
 use crate::shard::types::reply::Reply;
@@ -32,6 +33,7 @@ pub(super) fn watch(log: &LogFiles, seen: Sight, writer: Weak<Log>) -> Reply<Sig
                 if shard.is_stopped() || is_dropped() {
                     return Err(LogError::Stopped);
                 }
+                refuse_cuts(&log.shard)?;
                 let commit = Checkpoint::id_in(&log, &shard.replica.manifest());
                 let sight = Sight { commit, has_lease: log.shard.writer().is_some() };
                 if sight != seen || writer.upgrade().is_some_and(|writer| writer.ended().is_some()) {
@@ -47,6 +49,18 @@ pub(super) fn watch(log: &LogFiles, seen: Sight, writer: Weak<Log>) -> Reply<Sig
             }
         }
     })
+}
+
+/// Refuses a shard that replicates cuts. A cut would replace the journal's files.
+pub(super) fn refuse_cuts(shard: &Shard) -> Result<(), LogError> {
+    if !shard.duties.tenure(LeaseId::writer(shard.id())).is_for_cuts {
+        return Ok(());
+    }
+    let why = format!(
+        "a section [register.{}] replicates this shard's directory as cuts; give the journal another shard",
+        shard.id().0
+    );
+    Err(LogError::Refused { why })
 }
 
 /// Returns the reason why no node writes a journal, if no other problem tells it.

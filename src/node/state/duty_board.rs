@@ -79,6 +79,8 @@ pub(crate) struct Tenure {
     pub(crate) is_ours: bool,
     /// Time for which this node holds the lease after a confirmation. 0 if it is to begin no new work.
     pub(crate) lasts: Nanos,
+    /// Whether the lease is that of an unchanged engine, because this node or another one has a section for the shard.
+    pub(crate) is_for_cuts: bool,
 }
 
 /// Change that is under way under a lease. Its holder hands the lease over once the shard has none.
@@ -355,7 +357,14 @@ mod tests {
 
     /// Returns a board whose node has the writer lease of two shards, and the fence of the first.
     fn board(lasts: Nanos, has_compactor: bool) -> Arc<DutyBoard> {
-        let writer = Tenure { is_on: true, epoch: 3, holder: Some(NodeId(1)), is_ours: true, lasts };
+        let writer = Tenure {
+            is_on: true,
+            epoch: 3,
+            holder: Some(NodeId(1)),
+            is_ours: true,
+            lasts,
+            is_for_cuts: false,
+        };
         let board = Arc::new(DutyBoard::default());
         board.set(
             [writer, Tenure { is_on: has_compactor, ..Tenure::default() }].repeat(3),

@@ -7,16 +7,10 @@ use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::growing_rules::log_path;
 use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
-use ringway::{Batch, JournalStep, JournalWriter, LogError, NodeId, ShardId, block_on};
+use ringway::{Batch, JournalStep, LogError, NodeId, ShardId, block_on};
 use support::wait::{PATIENCE, until, until_some};
 
-use super::list::{List, leader, lease_lasts};
-
-fn append(writer: &JournalWriter, numbers: std::ops::Range<u32>) {
-    for number in numbers {
-        writer.append(&number.to_le_bytes()).wait().expect("a majority runs");
-    }
-}
+use super::list::{List, append, leader, lease_lasts};
 
 fn waits(cluster: &TestCluster, node: usize, text: &str) -> bool {
     let problems = cluster.engine(node).problems();

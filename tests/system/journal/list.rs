@@ -98,10 +98,21 @@ impl List {
     }
 }
 
+pub fn append(writer: &JournalWriter, numbers: std::ops::Range<u32>) {
+    for number in numbers {
+        writer.append(&number.to_le_bytes()).wait().expect("a majority runs");
+    }
+}
+
+/// Returns the rule of a lease that a busy machine does not end.
+pub fn long_lease() -> LeaseRule {
+    let silence_millis = 2 * PATIENCE.as_millis() as u32;
+    LeaseRule { mode: LeaseMode::Automatic, silence_millis, ..LeaseRule::default() }
+}
+
 /// Switches the cluster's writer lease on, with this silence.
 pub fn lease_lasts(cluster: &TestCluster, silence: Duration) {
-    let silence_millis = silence.as_millis() as u32;
-    let rule = LeaseRule { mode: LeaseMode::Automatic, silence_millis, ..LeaseRule::default() };
+    let rule = LeaseRule { silence_millis: silence.as_millis() as u32, ..long_lease() };
     cluster.engine(1).admin().set_lease(LeaseKind::Writer, rule, PATIENCE).wait().expect("all run");
 }
 

@@ -1,7 +1,7 @@
 //! Journals on real nodes in one process. `list` is the engine of these tests.
 
 mod faults;
-mod list;
+pub mod list;
 #[path = "../../../examples/kv/scene.rs"]
 mod scene;
 

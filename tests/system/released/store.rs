@@ -5,8 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use ringway::admin::backup::{Backups, RestoreOptions};
+use ringway::admin::duties::LeaseKind;
 use ringway::testing::TestCluster;
-use ringway::{Engine, Log, LogError, LogPosition, Shard, ShardId, block_on};
+use ringway::{ChangeError, Engine, Log, LogError, LogPosition, Shard, ShardId, block_on};
 
 use super::make::{content, manifest, shard};
 use super::make_store::{
@@ -14,6 +15,7 @@ use super::make_store::{
     succeeds, swap,
 };
 use super::unpacked::Unpacked;
+use crate::journal::list::{List, append, leader, long_lease};
 use support::binary::files;
 use support::wait::{PATIENCE, until};
 
@@ -157,4 +159,26 @@ fn backup_is_restored(scene: &Unpacked) {
     backups.restore(nodes.engine(1), &options).expect("restored");
     has_objects(&nodes.shard(2));
     has_records(scene, &nodes.shard(2), RECORDS);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_journal_is_refused_at_level_19_without_a_lease_and_works_once_the_level_has_risen() {
+    let scene = last_scene();
+    let engines = objects_go_on(&scene);
+    let refused = engines[0].journal("db").wait().err();
+    assert_eq!(refused, Some(LogError::Batch(Box::new(ChangeError::NeedsLevel { level: 20 }))));
+    for engine in &engines {
+        shard(engine, 0).put("unleased", "any node writes").wait().expect("the shard has no lease");
+    }
+    let admin = engines[0].admin();
+    until("the level rises", || admin.raise_level(PATIENCE).wait().is_ok());
+    admin.set_lease(LeaseKind::Writer, long_lease(), PATIENCE).wait().expect("all run");
+    let lists = Vec::from_iter(engines.iter().map(|engine| List::open(engine, List::options())));
+    let (at, writer) = leader(&lists);
+    append(&writer, 0..30);
+    writer.commit(lists[at].flush_of(&writer)).wait().expect("it leads");
+    append(&writer, 30..40);
+    lists.iter().for_each(|list| assert_eq!(list.current(), Ok(Vec::from_iter(0..40))));
 }

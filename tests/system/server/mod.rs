@@ -3,6 +3,8 @@
 #[cfg(feature = "all-tests")]
 mod changed;
 mod commands;
+#[cfg(feature = "all-tests")]
+mod journals;
 mod lifecycle;
 #[cfg(feature = "all-tests")]
 mod placed;

@@ -137,7 +137,15 @@ fn read_leases(keeper: &DutyKeeper, state: &ClusterState, known: &mut Known, now
         let stays = goes_on && matches!(copy, Some(ReplicaState::Copying | ReplicaState::Present));
         // A leader grants the lease to another node only after the whole silence. The holder stops earlier.
         let lasts = Nanos(if is_ours && stays { lease.rule.silence().0 / 5 * 4 } else { 0 });
-        tenures.push(Tenure { is_on: lease.is_on(), epoch: lease.epoch, holder, is_ours, lasts });
+        let is_for_cuts = is_cut || has_section;
+        tenures.push(Tenure {
+            is_on: lease.is_on(),
+            epoch: lease.epoch,
+            holder,
+            is_ours,
+            lasts,
+            is_for_cuts,
+        });
         let comes_along = match state.is_separate(id) {
             true => !state.has_own_rule(id) && state.preferred(id) == Some(own),
             false => copy == Some(ReplicaState::Present),
