@@ -243,8 +243,6 @@ impl Run {
         let mut host = self.cluster.sim.host(writer.id.node);
         let content = host.disk.content(writer.inode).expect("the file is open");
         content.truncate(writer.len);
-        // After a power cut, a file could otherwise have its former size, with zeros in the block of the cut.
-        content.synced(content.sync_point());
         self.unconfirmed_cuts += 1;
         writer.stage = Stage::Cutting(writer.tail.cut(writer.len));
     }
