@@ -168,3 +168,29 @@ fn slow_the_compactor_lease_on_another_node_ends_no_writer() {
     assert!(matches!(refusal, LogError::Batch(_)), "{refusal:?}");
     writer.commit(Batch::new().put("merged", "")).wait().expect("the writer goes on");
 }
+
+/// The default lease lapses if a busy machine pauses its holder for a second.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_under_the_default_lease_an_engine_goes_on_after_each_lapse_and_loses_nothing() {
+    let cluster = TestCluster::new(3);
+    let lists = Vec::from_iter((1..=3).map(|node| List::open(cluster.engine(node), List::options())));
+    let mut acknowledged = Vec::new();
+    let mut lapses = 0;
+    for number in 0..2000_u32 {
+        let (at, writer) = leader(&lists);
+        let mut written = writer.append(&number.to_le_bytes()).wait().map(|_| acknowledged.push(number));
+        if written.is_ok() && number % 100 == 99 {
+            written = writer.commit(lists[at].flush_of(&writer)).wait().map(drop);
+        }
+        lapses += u32::from(written.is_err());
+        assert!(matches!(written, Ok(()) | Err(LogError::NotWriter { .. })), "{written:?}");
+    }
+    println!("{lapses} lapses of the lease");
+    for list in &lists {
+        let numbers = list.current().expect("all run");
+        assert!(numbers.is_sorted_by(|one, next| one < next), "{numbers:?}");
+        assert!(acknowledged.iter().all(|number| numbers.binary_search(number).is_ok()), "{numbers:?}");
+    }
+}
