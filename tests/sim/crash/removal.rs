@@ -10,7 +10,7 @@ use support::seeds::Seeds;
 
 use crate::crash::held::bytes;
 use crate::crash::rig::{PRIVATE, ROOT, fill, host, id, land, open_as, options, reopened, replica, segment};
-use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, Sim, SimOptions};
+use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rng, Rule, Sim, SimOptions};
 
 #[test]
 fn a_removed_segment_is_gone_after_a_restart_and_may_be_removed_again() {
@@ -98,6 +98,25 @@ fn a_file_that_was_changed_is_not_removed_but_set_aside() {
     let aside = sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine"));
     let kept = aside.iter().any(|path| sim.host(node).disk.file(path).as_deref() == Some(b"somebody's work"));
     assert!(kept, "{aside:?}");
+}
+
+/// Regression test (seed 860061 of the campaign): a power cut had brought the staged name of a bucket's file back. The
+/// rename to that name did nothing, so the deleted key stayed, and kept its folder from becoming a file.
+#[test]
+fn a_file_that_has_its_staged_name_too_loses_its_path() {
+    let (mut sim, node, core, store) = replica(9);
+    let key = segment(1, "bucket/key", 100);
+    let staged = format!("{:016x}-{:08x}-{}", key.want.id.index.0, key.want.id.ordinal, key.want.root);
+    let (ours, file) = (store.clone(), key.file());
+    sim.block_on(&core, async move { land(&ours, &key).await });
+    let inode_of = |path: &str| sim.host(node).disk.absolute(path.as_bytes()).expect("the store has made it");
+    let inode = inode_of(&file);
+    let name = (inode_of(&format!("{PRIVATE}/staging")), staged.as_bytes());
+    sim.host(node).disk.link_inode(inode, name, &mut Rng::new(1)).expect("the name is free");
+    let (core, store, _) = reopened(&mut sim, node, store);
+    store.trash.bar(id(1));
+    assert_eq!(sim.block_on(&core, async move { store.removal.take_name(id(1), id(2).index).await }), Ok(()));
+    assert_eq!(sim.host(node).disk.file(&file), None);
 }
 
 /// Regression test: a pull numbers its files, and those from 10,000 on were unlinked unchecked, as kept versions are.

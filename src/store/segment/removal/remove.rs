@@ -227,7 +227,12 @@ impl Removal {
         let staging = &self.staging.folder;
         let version = gone.version();
         // A start moves a file with the name of a removal to the trash, and discards staged data.
-        let gone = if self.trash.is_barred(version.id) { version.to_string() } else { gone.to_string() };
+        let is_barred = self.trash.is_barred(version.id);
+        let gone = if is_barred { version.to_string() } else { gone.to_string() };
+        // A power cut may have brought the file's staged name back. A rename between two names of a file does nothing.
+        if is_barred && self.staging.has_staged(&version) {
+            self.staging.unlink_staged(version).await?;
+        }
         match folder.rename(path.name(), staging, &gone).await {
             Ok(()) => {}
             Err(Errno::NOT_FOUND) => return Ok(()),

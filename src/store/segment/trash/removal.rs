@@ -65,7 +65,7 @@ impl ShardTrash {
     }
 
     /// Keeps the file of a bucket out of the trash, whatever `skip_trash` is told.
-    pub(crate) fn bar(&self, id: SegmentId) {
+    pub fn bar(&self, id: SegmentId) {
         self.barred.borrow_mut().insert(id);
     }
 
