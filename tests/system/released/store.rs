@@ -181,4 +181,6 @@ fn slow_a_journal_is_refused_at_level_19_without_a_lease_and_works_once_the_leve
     writer.commit(lists[at].flush_of(&writer)).wait().expect("it leads");
     append(&writer, 30..40);
     lists.iter().for_each(|list| assert_eq!(list.current(), Ok(Vec::from_iter(0..40))));
+    // The journals keep their nodes, whose addresses the next test needs.
+    engines.into_iter().for_each(Engine::shut_down);
 }
