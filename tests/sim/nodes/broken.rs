@@ -169,7 +169,7 @@ fn slow_a_core_that_panics_ends_its_run_and_no_other() {
     // openraft's leader panics at a follower that has forgotten entries.
     with(Broken::EntriesUnflushed, || {
         let panics = |seed| catch_unwind(|| forgetful_follower(seed)).is_err().then_some(());
-        search("a panic of the leader", 1, 1..=12, panics)
+        search("a panic of the leader", 2, 1..=12, panics)
     });
     forgetful_follower(2).expect("what comes after a panic runs as ever");
 }

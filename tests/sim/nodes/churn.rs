@@ -195,7 +195,7 @@ fn slow_a_leader_that_has_lost_its_vote_hands_over() {
     seeds::campaign(Seeds::one_of(1..=VOTES), |seed| losing_its_vote(seed).map(drop));
     // Few runs reach this state, and each change of the product moves it to other seeds.
     let leads_without = |seed| sound(seed, losing_its_vote(seed)).then_some(());
-    search("a leader without a vote", 3, 1..=VOTES + 200, leads_without);
+    search("a leader without a vote", 8, 1..=VOTES + 200, leads_without);
 }
 
 /// This product lets a leader continue after it has lost its vote.
