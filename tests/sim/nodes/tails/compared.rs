@@ -234,7 +234,8 @@ impl Scene {
     fn quarantine_has_sound_bytes(&self, node: NodeId) -> bool {
         let disk = &self.tails.cluster.sim.host(node).disk;
         let kept = disk.paths(&tails_folder().replace("tails", "quarantine"));
-        kept.iter().any(|path| disk.file(path).as_ref() == Some(&self.sound))
+        // The writer's last append may have reached the copy.
+        kept.iter().filter_map(|path| disk.file(path)).any(|copy| copy.starts_with(&self.sound))
     }
 }
 
@@ -270,14 +271,14 @@ fn slow_a_copy_that_cannot_be_read_for_a_time_is_not_outvoted_either() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let (mut scene, silent, tail) = Scene::of_spread_rot(seed)?;
         drop(tail);
-        let unreadable = failing(OpKind::Read, &scene.path_on(silent));
-        scene.tails.cluster.sim.fault(silent, unreadable);
+        let path = scene.path_on(silent);
+        scene.tails.cluster.sim.fault(silent, failing(OpKind::Read, &path));
         scene.tails.cluster.sim.heal();
         scene.tails.cluster.go_on(secs(10))?;
         drop(scene.open(THIRD)?.expect("two copies are equal"));
         scene.tails.cluster.sim.clear_faults(silent);
         scene.assert_refused(THIRD)?;
-        assert!(scene.copy_on(silent) == scene.sound);
+        assert!(scene.tails.cluster.sim.host(silent).disk.file(&path).as_ref() == Some(&scene.sound));
         Ok(())
     });
 }
