@@ -169,11 +169,11 @@ fn slow_the_compactor_lease_on_another_node_ends_no_writer() {
     writer.commit(Batch::new().put("merged", "")).wait().expect("the writer goes on");
 }
 
-/// The default lease lapses if a busy machine pauses its holder for a second.
+/// The default lease may lapse on a busy machine, so the engine asks for the writer anew each time.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_under_the_default_lease_an_engine_goes_on_after_each_lapse_and_loses_nothing() {
+fn slow_under_the_default_lease_every_node_gets_all_acknowledged_records() {
     let cluster = TestCluster::new(3);
     let lists = Vec::from_iter((1..=3).map(|node| List::open(cluster.engine(node), List::options())));
     let mut acknowledged = Vec::new();

@@ -71,7 +71,7 @@ fn slow_a_journal_shares_its_shard_with_a_watched_directory() {
     });
 }
 
-/// The first cut deleted the journal's files.
+/// The journal opened in such a shard, and ended after the first cuts and hand-overs.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
