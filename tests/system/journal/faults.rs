@@ -1,9 +1,13 @@
 //! Journals beside failures, full disks and backups.
 
+use std::fs;
+use std::iter::repeat_with;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use ringway::admin::backup::{BackupOptions, Backups, RestoreOptions};
 use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
+use ringway::admin::repair::ShardRecoveryOptions;
 use ringway::growing_rules::log_path;
 use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
@@ -127,6 +131,47 @@ fn slow_a_journal_without_a_writer_says_why() {
         .wait()
         .expect("all run");
     until("the lease is named", || waits(&cluster, 1, "lease is off"));
+}
+
+/// The engine is ahead of the recovered log. Its catch-up succeeded for as long as it took no step.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_recovery_of_its_shard_ends_a_journal_and_its_reads() {
+    let mut cluster = TestCluster::new(3);
+    let lists = List::on_all(&cluster);
+    let (_, writer) = leader(&lists);
+    append(&writer, 0..3);
+    let mut journal = cluster.engine(3).journal("db").wait().expect("all run");
+    let reader = journal.reader();
+    let steps = repeat_with(|| block_on(journal.next()).expect("all run"));
+    assert_eq!(steps.filter(|step| matches!(step, Some(JournalStep::Record(_)))).take(3).count(), 3);
+    // The next call tells that the records are applied.
+    let _any_step = journal.next().now_or_never();
+
+    cluster.cut_off(3);
+    (1..=2).for_each(|node| cluster.stop(node));
+    for node in 1..=2 {
+        fs::remove_dir_all(cluster.root(node).join("shard-0000")).expect("it exists");
+        cluster.open(node);
+    }
+    let mut options = ShardRecoveryOptions::default();
+    options.confirmed = true;
+    options.accept_loss = true;
+    let admin = cluster.engine(1).admin();
+    until("the shard goes on", || admin.recover_shard(ShardId(0), options, PATIENCE).wait().is_ok());
+    cluster.heal();
+    let refusal = until_some("the reader is refused", || match reader.catch_up().wait() {
+        Ok(()) => panic!("the engine counts as current"),
+        Err(error) => matches!(error, LogError::Refused { .. }).then_some(error),
+    });
+    assert!(refusal.to_string().contains("open it again"), "{refusal}");
+    let ended = block_on(journal.next()).expect_err("the journal has ended");
+    assert!(ended.to_string().contains("the shard was recovered"), "{ended}");
+
+    let lists = Vec::from_iter((1..=3).map(|node| List::open(cluster.engine(node), List::options())));
+    append(&leader(&lists).1, 10..12);
+    lists.iter().for_each(|list| assert_eq!(list.current(), Ok(vec![10, 11])));
 }
 
 #[test]

@@ -5,6 +5,7 @@ pub mod list;
 #[path = "../../../examples/kv/scene.rs"]
 mod scene;
 
+use futures_util::FutureExt;
 use ringway::admin::duties::LeaseKind;
 use ringway::testing::TestCluster;
 use ringway::{Batch, Journal, JournalStep, LogError, LogOptions, ShardId, block_on};
@@ -68,6 +69,24 @@ fn the_step_after_a_commit_has_its_files_and_the_stop_of_the_node_ends_the_steps
     cluster.engine(1).clone().shut_down();
     assert!(next().is_none());
     assert_eq!(reader.catch_up().wait(), Err(LogError::Stopped));
+}
+
+/// The dropped call had begun to open the files of the commit before, and the next call gave those.
+#[test]
+fn a_dropped_step_brings_no_files_from_before_a_commit() {
+    let cluster = TestCluster::new(1);
+    lease_lasts(&cluster, PATIENCE);
+    let mut journal = cluster.engine(1).journal("db").wait().expect("the node runs");
+    block_on(journal.next()).expect("the first files");
+    let Ok(Some(JournalStep::Lead(writer))) = block_on(journal.next()) else { panic!("the only node leads") };
+    let commit = |number: usize| writer.commit(Batch::new().put(number.to_string(), "")).wait();
+    for round in 0..5 {
+        commit(2 * round).expect("it leads");
+        let _dropped = journal.next().now_or_never();
+        commit(2 * round + 1).expect("it leads");
+        let Ok(Some(JournalStep::Files(files))) = block_on(journal.next()) else { panic!("files are due") };
+        assert_eq!(files.len(), 2 * round + 2);
+    }
 }
 
 #[test]
