@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ringway::{
     Change, ChangeError, ChangeOptions, Committed, Condition, Durability, LocateError, Log, LogError,
-    LogOptions, SegmentFilter,
+    LogOptions, LogPosition, Reply, SegmentFilter,
 };
 
 use crate::calls::ShortCalls;
@@ -241,22 +241,31 @@ pub fn use_log(node: &Node) {
 fn append(node: &Node, log: &Log, chance: &mut Chance) -> Result<(), LogError> {
     count("openings of the log");
     while !node.is_stopping.load(Relaxed) {
-        let begin = |_| {
-            let append = Append { id: node.new_id(), began: now(), answer: None };
-            tell(&Note::Append(append));
-            (append, log.append(&record(append.id)))
-        };
-        let waiting: Vec<_> = (0..=chance.below(4)).map(begin).collect();
-        for (append, reply) in waiting {
-            match reply.wait() {
-                Ok(at) => {
-                    tell(&Note::Append(Append { answer: Some((now(), (at.file, at.offset))), ..append }))
-                }
-                Err(LogError::TimedOut) => {}
-                Err(error) => return Err(error),
-            }
-        }
+        append_some(node, chance, Note::Append, |record| log.append(record))?;
         chance.sleep(50);
+    }
+    Ok(())
+}
+
+/// Appends a few records at once, and tells the driver of each call and each answer.
+pub fn append_some(
+    node: &Node,
+    chance: &mut Chance,
+    note: fn(Append) -> Note,
+    send: impl Fn(&[u8]) -> Reply<LogPosition, LogError>,
+) -> Result<(), LogError> {
+    let begin = |_| {
+        let append = Append { id: node.new_id(), began: now(), answer: None };
+        tell(&note(append));
+        (append, send(&record(append.id)))
+    };
+    let waiting: Vec<_> = (0..=chance.below(4)).map(begin).collect();
+    for (append, reply) in waiting {
+        match reply.wait() {
+            Ok(at) => tell(&note(Append { answer: Some((now(), (at.file, at.offset))), ..append })),
+            Err(LogError::TimedOut) => {}
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::endpoints::{ACCESS_KEY, BUCKET, endpoint};
 use crate::history::Shared;
 use crate::host::run;
 use crate::network::{Network, address};
-use crate::notes::{CLUSTER, NODES, Order, SNAPSHOT_ENTRIES, now};
+use crate::notes::{CLUSTER, NODES, Order, SHARDS, SNAPSHOT_ENTRIES, now};
 use crate::{Options, Part, copies};
 
 /// Level at which this build acts as the last release, if the run does not have that program.
@@ -213,10 +213,12 @@ impl<'a> Cluster<'a> {
             true => format!("[s3]\nlisten = '{}'\nplain_beyond_loopback = true\n", endpoint(node)),
             false => String::new(),
         };
+        let shards = if self.part == Part::S3 { 1 } else { SHARDS };
         let members = NODES.map(|node| format!("{node} = '{}'\n", address(node))).concat();
         format!(
             "cluster = '{CLUSTER}'\nnode = {node}\nroot = 'live/node-{node}/root'\nlisten = '{}'\nadmin = '{ADMIN}'\n\
-             shards = 1\nsecret_file = 'secret'\ntls = 'require'\nauthority_file = 'certs/authority.pem'\n\
+             shards = {shards}\nsecret_file = 'secret'\ntls = 'require'\n\
+             authority_file = 'certs/authority.pem'\n\
              certificate_file = 'certs/node-{node}.pem'\n[raft]\nsnapshot_entries = {SNAPSHOT_ENTRIES}\n\
              [members]\n{members}{s3}",
             address(node)

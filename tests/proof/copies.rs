@@ -11,6 +11,7 @@ use support::binary::files;
 
 use crate::history::{Evidence, History};
 use crate::host::live;
+use crate::journal;
 use crate::node::LAST_RECORD;
 use crate::notes::{NODES, Position, SMALL_BYTES_MAX, Swap};
 use crate::notes::{
@@ -87,12 +88,15 @@ fn has_object(segments: &Path, bucket: &str, value: u64) -> Option<bool> {
     named().or_else(|| has_source().then_some(true)).or_else(named)
 }
 
-/// Restores a backup, and checks it as a read of all registers and of the log.
+/// Restores a backup, and checks it as a read of all registers, of the log and of the journal.
 pub fn check_backup(history: &mut History, dir: &Path, name: &str, began: u64, ended: u64) {
     let (to, options) = (live(dir).join("restored"), RestoreOptions::default().backup(name));
     let restored = Backups::open(dir.join("backups")).and_then(|backups| backups.restore_to(&to, &options));
     let checked = restored.map_err(|error| error.to_string());
-    if let Err(why) = checked.and_then(|_| check(history, &files(&to.join("shard-0000")), began, ended)) {
+    let checked = checked.and_then(|_| check(history, &files(&to.join("shard-0000")), began, ended));
+    if let Err(why) =
+        checked.and_then(|()| journal::check::backup(history, &files(&to.join("shard-0001")), began))
+    {
         history.find(Evidence::Files, format!("backup {name}: {why}"));
     }
     fs::remove_dir_all(to).expect("the restore has made the folder");
@@ -113,14 +117,33 @@ pub fn check_node(
     };
     let files: Result<_, String> = paths.iter().map(content).collect();
     let checked = files.and_then(|files| check(history, &files, now(), now()));
-    if let Err(why) = checked.and_then(|()| history.check_log(read, now())) {
+    if let Err(why) = checked.and_then(|()| history.appends.check(read, now())) {
         history.find(Evidence::Files, format!("node {node} at the end: {why}"));
     }
     let reversed = read.iter().rev().copied().collect();
     for (name, bad) in [("lost", Vec::new()), ("doubled", read.repeat(2)), ("reversed", reversed)] {
-        assert!(history.check_log(&bad, now()).is_err(), "{name} records pass the check; give more --calls");
+        assert!(
+            history.appends.check(&bad, now()).is_err(),
+            "{name} records pass the check; give more --calls"
+        );
     }
     history.count("files compared on the nodes at the end", paths.len() as u64);
+}
+
+/// Returns the ids and positions of the records in a file, or `None` if it is no file of a log.
+pub fn log_records(path: &str, bytes: &[u8]) -> Option<Vec<(u64, Position)>> {
+    let (_, number) = parse_log_path(path)?;
+    let end = Records::of(bytes).len;
+    let mut offset = 0;
+    let mut records = Vec::new();
+    while offset < end {
+        let record = first_log_record(&bytes[offset..]);
+        offset += LOG_HEADER_BYTES + record.len();
+        if record != LAST_RECORD {
+            records.push((parse_record(record).unwrap_or(0), (number, offset as u64)));
+        }
+    }
+    Some(records)
 }
 
 /// Checks a version of the shard that was taken between two times.
@@ -132,15 +155,8 @@ fn check(
 ) -> Result<(), String> {
     let (mut values, mut records) = (BTreeMap::new(), Vec::new());
     for (path, bytes) in files {
-        if let Some((_, number)) = parse_log_path(path) {
-            let (mut offset, end) = (0, Records::of(bytes).len);
-            while offset < end {
-                let record = first_log_record(&bytes[offset..]);
-                offset += LOG_HEADER_BYTES + record.len();
-                if record != LAST_RECORD {
-                    records.push((parse_record(record).unwrap_or(0), (number, offset as u64)));
-                }
-            }
+        if let Some(more) = log_records(path, bytes) {
+            records.extend(more);
             continue;
         }
         if let Some((name, kind @ ("object" | "spare"))) = path.split_once('.') {
@@ -159,5 +175,5 @@ fn check(
         }
     }
     history.read_all(&values, began, ended);
-    history.check_log(&records, began)
+    history.appends.check(&records, began)
 }

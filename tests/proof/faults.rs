@@ -12,7 +12,7 @@ use crate::endpoints::{ACCESS_KEY, BUCKET, Endpoints, endpoint};
 use crate::history::{Evidence, Shared};
 use crate::notes::{NODES, Note, Order, now};
 use crate::s3::{CLIENTS, Client};
-use crate::{Options, Part, copies};
+use crate::{Options, Part, copies, journal};
 use support::chance::Chance;
 
 /// Number of faults between two backups.
@@ -127,8 +127,8 @@ impl Run<'_> {
         }
     }
 
-    /// Waits until a new swap of every node is applied, and the calls have kept up with the faults. A majority of the
-    /// devices must have had a flush meanwhile.
+    /// Waits until a new swap of every node is applied, the journal works, and the calls have kept up with the faults.
+    /// A majority of the devices must have had a flush meanwhile.
     fn work(&mut self) {
         let (history, before, began) = (self.history, self.cluster.flushes(), now());
         for node in NODES {
@@ -136,6 +136,9 @@ impl Run<'_> {
                 let is_applied = || history.lock().applied_at.get(&node) > Some(&began);
                 self.cluster.until(&format!("a swap of node {node} is applied"), is_applied);
             }
+        }
+        if history.lock().counted("journal: writers") > 0 {
+            self.until_journal_works(began);
         }
         let after = self.cluster.flushes();
         let flushes = NODES.map(|node| after[node - 1] - before[node - 1]);
@@ -154,6 +157,17 @@ impl Run<'_> {
             }
             self.cluster.until("more calls are answered", || history.lock().calls >= due.min(calls + 100));
         }
+    }
+
+    /// Waits until the journal has answered an append and a read that began after this time.
+    fn until_journal_works(&mut self, since: u64) {
+        let history = self.history;
+        self.cluster.until("the journal answers an append and a read", || {
+            let history = history.lock();
+            let calls = &history.journal;
+            let is_appended = calls.appends.0.values().any(|one| one.began > since && one.answer.is_some());
+            history.shows_fault() || (is_appended && calls.reads.iter().any(|read| read.began > since))
+        });
     }
 
     /// Begins one fault or two, and ends them after a while.
@@ -230,6 +244,9 @@ impl Run<'_> {
     /// Makes a last backup while the clients work, and checks all backups and all nodes.
     fn end(&mut self) {
         let (history, dir) = (self.history, self.dir);
+        let has_committed = || history.lock().counted("journal: commits") > 0 || history.lock().shows_fault();
+        self.cluster.until("the journal has made a commit", has_committed);
+        self.until_journal_works(now());
         let made = history.lock().copies.len();
         self.cluster.order(1, Order::Backup);
         history.lock().event("backups begun", &[1]);
@@ -242,8 +259,11 @@ impl Run<'_> {
             for copy in std::mem::take(&mut history.copies) {
                 if let Note::Backup { name, began, ended } = copy {
                     copies::check_backup(&mut history, dir, &name, began, ended);
-                } else if let Note::Listing { paths, records } = copy {
+                } else if let Note::Listing { paths, records, journal: list } = copy {
                     copies::check_node(&mut history, dir, node, &paths, &records);
+                    if let Err(why) = journal::check::node(&history, &list) {
+                        history.find(Evidence::History, format!("the journal of node {node}: {why}"));
+                    }
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::thread::{self, JoinHandle};
 
 use support::history::{self, Call, Op};
 
+use crate::journal::check::Calls;
 use crate::notes::{Append, Note, Position, Swap, now, origin};
 
 /// Number of findings of each kind that are printed.
@@ -31,7 +32,8 @@ pub enum Evidence {
 pub struct History {
     /// Swaps by their new values.
     pub swaps: BTreeMap<u64, Swap>,
-    appends: BTreeMap<u64, Append>,
+    pub appends: Appends,
+    pub journal: Calls,
     /// Reads and calls of S3, by their keys.
     pub registers: BTreeMap<u64, Vec<Call>>,
     /// Number of calls that clients got an answer to.
@@ -50,6 +52,10 @@ pub struct History {
     file: File,
 }
 
+/// Appends to one log, by their ids.
+#[derive(Clone, Default)]
+pub struct Appends(pub BTreeMap<u64, Append>);
+
 /// History that the driver shares with the readers of the nodes' notes.
 #[derive(Clone)]
 pub struct Shared(Arc<Mutex<History>>);
@@ -59,7 +65,8 @@ impl Shared {
     pub fn new(dir: &Path) -> Self {
         Self(Arc::new(Mutex::new(History {
             swaps: BTreeMap::new(),
-            appends: BTreeMap::new(),
+            appends: Appends::default(),
+            journal: Calls::default(),
             registers: BTreeMap::new(),
             calls: 0,
             applied_at: BTreeMap::new(),
@@ -88,6 +95,33 @@ impl Shared {
                 line.clear();
             }
         })
+    }
+}
+
+impl Appends {
+    pub fn acknowledged(&self) -> u64 {
+        self.0.values().filter(|append| append.answer.is_some()).count() as u64
+    }
+
+    /// Checks the records of a copy of the log, which has to have all that was acknowledged before `began`.
+    pub fn check(&self, records: &[(u64, Position)], began: u64) -> Result<(), String> {
+        let (mut positions, mut latest_began, mut latest_ids) = (BTreeMap::new(), 0, BTreeMap::new());
+        for &(id, position) in records {
+            let append = self.0.get(&id).ok_or(format!("no client has the record before {position:?}"))?;
+            if positions.insert(id, position).is_some() {
+                return Err(format!("{append:?} is in the log twice"));
+            }
+            if let Some((ended, answered)) = append.answer {
+                let is_overtaken = latest_ids.insert(origin(id), id) > Some(id);
+                if answered != position || ended < latest_began || is_overtaken {
+                    return Err(format!("{append:?} is out of order, at {position:?}"));
+                }
+            }
+            latest_began = latest_began.max(append.began);
+        }
+        let is_due = |append: &&Append| append.answer.is_some_and(|(ended, _)| ended < began);
+        let lost = self.0.values().filter(is_due).find(|append| !positions.contains_key(&append.id));
+        lost.map_or(Ok(()), |append| Err(format!("{append:?} is lost")))
     }
 }
 
@@ -133,12 +167,14 @@ impl History {
         }
         self.check_registers();
         let swaps = |answer| self.swaps.values().filter(|swap| swap.is_applied == answer).count() as u64;
-        let appends = self.appends.values().filter(|append| append.answer.is_some()).count() as u64;
+        let appends = self.appends.acknowledged();
         let (applied, refused, unknown) = (swaps(Some(true)), swaps(Some(false)), swaps(None));
         let objects = self.swaps.values().filter(|swap| swap.is_object && swap.is_applied == Some(true));
         if self.findings.is_empty() && [applied, refused, appends, objects.count() as u64].contains(&0) {
             self.find(Evidence::Run, "a kind of call has never had an answer; give more --calls".to_owned());
         }
+        self.count("journal: appends acknowledged", self.journal.appends.acknowledged());
+        self.count("journal: reads", self.journal.reads.len() as u64);
         self.count("calls answered", self.calls);
         self.count("calls answered: appends", appends);
         self.count("calls answered: reads", self.calls - applied - refused - appends);
@@ -146,7 +182,7 @@ impl History {
         self.count("calls answered: swaps refused", refused);
         self.count(
             "calls without an answer: swaps and appends",
-            unknown + self.appends.len() as u64 - appends,
+            unknown + self.appends.0.len() as u64 - appends,
         );
     }
 
@@ -159,28 +195,6 @@ impl History {
                 self.find(evidence, format!("register {key}: {why}"));
             }
         }
-    }
-
-    /// Checks the records of a copy of the log, which has to have all that was acknowledged before `began`.
-    pub fn check_log(&self, records: &[(u64, Position)], began: u64) -> Result<(), String> {
-        let (mut positions, mut latest_began, mut latest_ids) = (BTreeMap::new(), 0, BTreeMap::new());
-        for &(id, position) in records {
-            let append =
-                self.appends.get(&id).ok_or(format!("no client has the record before {position:?}"))?;
-            if positions.insert(id, position).is_some() {
-                return Err(format!("{append:?} is in the log twice"));
-            }
-            if let Some((ended, answered)) = append.answer {
-                let is_overtaken = latest_ids.insert(origin(id), id) > Some(id);
-                if answered != position || ended < latest_began || is_overtaken {
-                    return Err(format!("{append:?} is out of order, at {position:?}"));
-                }
-            }
-            latest_began = latest_began.max(append.began);
-        }
-        let is_due = |append: &&Append| append.answer.is_some_and(|(ended, _)| ended < began);
-        let lost = self.appends.values().filter(is_due).find(|append| !positions.contains_key(&append.id));
-        lost.map_or(Ok(()), |append| Err(format!("{append:?} is lost")))
     }
 
     /// Returns whether a call or a file has shown a fault of the product.
@@ -213,8 +227,10 @@ impl History {
             }
             Note::Append(append) => {
                 self.calls += u64::from(append.answer.is_some());
-                self.appends.insert(append.id, append);
+                self.appends.0.insert(append.id, append);
             }
+            Note::JournalAppend(append) => drop(self.journal.appends.0.insert(append.id, append)),
+            Note::JournalRead(read) => self.journal.reads.push(read),
             Note::Read { key, value, is_equal, began, ended } => {
                 // A refused swap says just that the register has another value.
                 let other = Op::Swap { from: value, to: value, is_applied: Some(false) };

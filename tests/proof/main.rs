@@ -1,8 +1,9 @@
 //! Checks the safety of Ringway on real processes, disks and connections. `scripts/prove.sh` runs this program, and
 //! docs/internals/proof.md describes the run.
 //!
-//! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`, `objects`). The nodes
-//! send their calls as `notes`. `history` checks the calls, and `copies` the files on the disks and in the backups.
+//! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`, `objects`, `journal`).
+//! The nodes send their calls as `notes`. `history` checks the calls, and `copies` the files on the disks and in the
+//! backups.
 //!
 //! Before that, `moves` cuts the power under the `movers`: pulls, imports, cuts, backups and restores.
 //!
@@ -21,6 +22,7 @@ mod endpoints;
 mod faults;
 mod history;
 mod host;
+mod journal;
 mod movers;
 mod moves;
 mod network;

@@ -17,8 +17,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::host::live;
+use crate::journal::engine::List;
 use crate::network::address;
-use crate::notes::{CLUSTER, LOG, NODES, Note, Order, SNAPSHOT_ENTRIES, now, parse_record};
+use crate::notes::{CLUSTER, LOG, NODES, Note, Order, SHARDS, SNAPSHOT_ENTRIES, now, parse_record};
 use crate::{clients, objects};
 
 /// Number of clients of the registers on each node.
@@ -60,10 +61,12 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
         is_stopping: AtomicBool::new(false),
         ids: AtomicU64::new(now() / 1000),
     };
+    let list = List::start(&node.engine);
     thread::scope(|scope| {
         let mut clients: Vec<_> =
             (0..CLIENTS).map(|_| scope.spawn(|| clients::use_registers(&node))).collect();
         clients.push(scope.spawn(|| clients::use_log(&node)));
+        clients.extend([scope.spawn(|| list.write(&node)), scope.spawn(|| list.read(&node))]);
         clients.extend((0..OBJECT_CLIENTS).map(|_| scope.spawn(|| objects::use_objects(&node))));
         for line in io::stdin().lines() {
             let order = serde_json::from_str(&line.expect("a pipe")).expect("an order");
@@ -79,7 +82,7 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
                     clients.drain(..).for_each(|client| client.join().expect("a panic ends the process"));
                 }
                 Order::SealLog => node.seal_log(),
-                Order::List => node.list(),
+                Order::List => node.list(&list),
             }
             if matches!(order, Order::ShutDown) {
                 break;
@@ -108,6 +111,7 @@ fn open(number: usize, dir: &Path) -> Engine {
         .cluster(ClusterId::from_hex(CLUSTER).expect("32 digits"))
         .node(NodeId(number as u64), address(number))
         .root(live(dir).join(format!("node-{number}/root")))
+        .shards(SHARDS)
         .secret(&read("secret"))
         .tls(TlsMode::Require, certificates.expect("certificates"))
         .raft(RaftConfig { snapshot_entries: SNAPSHOT_ENTRIES, ..RaftConfig::default() })
@@ -153,7 +157,7 @@ impl Node {
         log.rotate().wait().expect("the last rotation");
     }
 
-    fn list(&self) {
+    fn list(&self, journal: &List) {
         until("the node has caught up", || self.shard.admin().sync(Duration::from_secs(5)).wait().is_ok());
         let (mut paths, mut after) = (Vec::new(), None);
         loop {
@@ -191,6 +195,6 @@ impl Node {
         };
         let has_none = || self.engine.problems().iter().all(|problem| is_overflow(&problem.message));
         until_or_tell("the node has no problem", has_none, || format!("{:#?}", self.engine.problems()));
-        tell(&Note::Listing { paths, records });
+        tell(&Note::Listing { paths, records, journal: journal.current() });
     }
 }

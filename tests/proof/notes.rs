@@ -7,6 +7,8 @@ use support::chance::Chance;
 /// Numbers of the nodes.
 pub const NODES: [usize; 3] = [1, 2, 3];
 pub const CLUSTER: &str = "5d2fc2f1b0e44a3c9a5e6b7081c2d3e4";
+/// Number of shards of the embedders. The second one has the journal.
+pub const SHARDS: u32 = 2;
 /// Number of entries between two snapshots. A node that was away often needs one.
 pub const SNAPSHOT_ENTRIES: u64 = 500;
 /// Name of the log to which the clients append.
@@ -74,11 +76,22 @@ pub struct Append {
     pub answer: Option<(u64, Position)>,
 }
 
+/// Read of the journal's whole list, after a catch-up.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct JournalRead {
+    pub len: usize,
+    pub digest: u64,
+    pub began: u64,
+    pub ended: u64,
+}
+
 /// Line of the history. A node writes it to its standard output.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Note {
     Swap(Swap),
     Append(Append),
+    JournalAppend(Append),
+    JournalRead(JournalRead),
     /// The register had this value, or with `is_equal` false another one.
     Read {
         key: u64,
@@ -93,10 +106,11 @@ pub enum Note {
         began: u64,
         ended: u64,
     },
-    /// Paths of the manifest, and the records that a reader of the log gets.
+    /// Paths of the manifest, the records that a reader of the log gets, and the list of the journal.
     Listing {
         paths: Vec<String>,
         records: Vec<(u64, Position)>,
+        journal: Vec<(u64, Position)>,
     },
     /// Event that the final table counts.
     Event {
