@@ -250,7 +250,8 @@ fn slow_the_past_from_before_the_level_is_listed_and_outlasts_an_emptying_of_the
     store.told(1, "bucket set lake --keep 7d");
     store.remove(1, "lake");
     let trashed = || store.told(1, "bucket list")["buckets"][0]["trash_files"].as_u64();
-    store.fleet.wait("the trash has the keys", |_| trashed() >= Some(5));
+    // The time is earlier while the bucket's record is on its way to the trash.
+    store.fleet.wait("the trash has the keys and the record", |_| trashed() >= Some(6));
     let since = store.row(1, "lake")["restorable_since"].take();
     store.fleet.stop(1);
     store.fleet.level = None;
