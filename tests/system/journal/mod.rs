@@ -80,9 +80,13 @@ fn a_dropped_step_brings_no_files_from_before_a_commit() {
     block_on(journal.next()).expect("the first files");
     let Ok(Some(JournalStep::Lead(writer))) = block_on(journal.next()) else { panic!("the only node leads") };
     let commit = |number: usize| writer.commit(Batch::new().put(number.to_string(), "")).wait();
-    for round in 0..5 {
+    for round in 0..8 {
         commit(2 * round).expect("it leads");
-        let _dropped = journal.next().now_or_never();
+        // Each round gets one request further.
+        for _ in 0..round {
+            let _dropped = journal.next().now_or_never();
+            cluster.shard(1).admin().sync(PATIENCE).wait().expect("the node runs");
+        }
         commit(2 * round + 1).expect("it leads");
         let Ok(Some(JournalStep::Files(files))) = block_on(journal.next()) else { panic!("files are due") };
         assert_eq!(files.len(), 2 * round + 2);
