@@ -140,6 +140,8 @@ impl Run {
                 && self.recoveries > 0)
             || (problem.kind == ProblemKind::ClockDiffers && self.cluster.sim.host(*node).wall != 0)
             || (problem.kind == ProblemKind::ChangeDropped && self.plan.has(Item::Queue))
+            // This notice shows for ten minutes, which is longer than a run.
+            || (problem.kind == ProblemKind::PastShortened && self.plan.has(Item::DiskFull))
             || (problem.kind == ProblemKind::TrashFailing
                 && DISK_FAULTS.iter().any(|item| self.plan.has(*item)))
             || self.markers.as_ref().is_some_and(|markers| markers.may_stay(&self.cluster, *node, problem))
