@@ -77,13 +77,13 @@ enum Told {
 
 impl Tails {
     /// Compares the copy with which a new writer goes on. The copy had only the first `own` bytes before the opening.
-    /// The caller has the turn, so the comparison gives way to a later opening.
+    /// The caller has the turn, so the comparison ends early if `gives_way` says so.
     pub(super) async fn compare_opened(
         &self,
         tail: &Tail,
         best: &Best,
         own: u64,
-        epoch: u64,
+        gives_way: impl Fn() -> bool,
     ) -> Result<(), TailError> {
         if is_log_file(tail.path.as_str()) {
             return Ok(());
@@ -91,8 +91,7 @@ impl Tails {
         let mut comparison = Comparison::new(self, tail, best.history.clone(), best.answered.clone());
         comparison.fetched_from = Some(own);
         comparison.needed = best.answered.clone();
-        let is_outbid = || self.entry_at(tail.path.as_str()).is_some_and(|file| file.epoch > epoch);
-        if comparison.run(0..best.history.len(), is_outbid).await? < best.history.len() && is_outbid() {
+        if comparison.run(0..best.history.len(), &gives_way).await? < best.history.len() && gives_way() {
             return Err(no_quorum(1, 2));
         }
         // The record of the new epoch is the first one that claims the fetched bytes.

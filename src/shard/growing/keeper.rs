@@ -196,7 +196,7 @@ impl Tails {
             tail.refused_for.set(defeat.promised);
             defeat.error
         })?;
-        let taken = self.take_over(&tail, &candidacy, best, Arc::new(|| Ok(())), None).await?;
+        let taken = self.take_over(&tail, &candidacy, best, Arc::new(|| Ok(())), None, &|| false).await?;
         let Some(writing) = taken else { return Ok(()) };
         // A writer lives as long as a handle has its length.
         let _handle = Arc::clone(&writing.advanced);

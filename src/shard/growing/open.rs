@@ -124,7 +124,7 @@ impl Tails {
             Ok(best) => {
                 let may_write = attempts.may_write.clone();
                 let survives_on = attempts.options.survives_on;
-                self.take_over(&tail, &candidacy, best, may_write, survives_on).await
+                self.take_over(&tail, &candidacy, best, may_write, survives_on, attempts.is_wanted).await
             }
             Err(Defeat { error: TailError::Lost, .. }) => Err(TailError::Lost),
             Err(Defeat { promised, error }) => {
@@ -176,6 +176,7 @@ impl Tails {
         mut best: Best,
         may_write: MayWrite,
         survives_on: Option<u32>,
+        is_awaited: &dyn Fn() -> bool,
     ) -> Result<Option<Rc<Writing>>, TailError> {
         let _turn = tail.turn().await;
         let ballot = claim.ballot;
@@ -197,7 +198,9 @@ impl Tails {
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
         }
-        match Box::pin(self.compare_opened(tail, &best, own, ballot.epoch)).await {
+        // An awaited opening would stand again, and end the later one's comparison in turn. Neither would get through.
+        let is_outbid = || self.entry_at(tail.path.as_str()).is_some_and(|file| file.epoch > ballot.epoch);
+        match Box::pin(self.compare_opened(tail, &best, own, || !is_awaited() && is_outbid())).await {
             Err(TailError::NoQuorum { .. }) => return Ok(None),
             compared => compared?,
         }

@@ -57,6 +57,8 @@ mod placed;
 mod polled_events;
 mod prompt;
 mod ranges;
+#[cfg(feature = "all-tests")]
+mod read_turns;
 mod readers;
 mod recovered;
 mod registrar;

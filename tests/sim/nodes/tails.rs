@@ -8,6 +8,8 @@ mod fenced;
 mod interrupted;
 mod kept;
 mod listed;
+#[cfg(feature = "all-tests")]
+mod long_comparisons;
 mod owned;
 mod reopened;
 mod unlisted;

@@ -17,30 +17,35 @@ use crate::simulator::{Fault, Loss, OpKind, Rng, Rule};
 use super::kept::failing;
 use super::{PATH, Tails, file, tails_folder};
 
-const WRITER: NodeId = NodeId(1);
-const SECOND: NodeId = NodeId(2);
-const THIRD: NodeId = NodeId(3);
-const FOURTH: NodeId = NodeId(4);
+pub(super) const WRITER: NodeId = NodeId(1);
+pub(super) const SECOND: NodeId = NodeId(2);
+pub(super) const THIRD: NodeId = NodeId(3);
+pub(super) const FOURTH: NodeId = NodeId(4);
 /// Size of a file of two pieces.
 const BYTES: usize = 300_000;
 /// Time after which a node shows a problem.
 const REPORTED_WITHIN: Nanos = secs(4);
 
 /// Cluster with a file that node 1 has written.
-struct Scene {
-    tails: Tails,
-    sound: Vec<u8>,
+pub(super) struct Scene {
+    pub(super) tails: Tails,
+    pub(super) sound: Vec<u8>,
     /// Offset of the byte that rots.
-    offset: usize,
+    pub(super) offset: usize,
 }
 
 impl Scene {
-    fn of(nodes: u64, seed: u64, late: Option<NodeId>) -> Result<(Self, Tail), Found> {
+    pub(super) fn of(nodes: u64, seed: u64, late: Option<NodeId>) -> Result<(Self, Tail), Found> {
         Self::of_shape(Shape { nodes, ..three() }, seed, BYTES, late)
     }
 
     /// Writes the file to all nodes but `late`, which is cut off.
-    fn of_shape(shape: Shape, seed: u64, bytes: usize, late: Option<NodeId>) -> Result<(Self, Tail), Found> {
+    pub(super) fn of_shape(
+        shape: Shape,
+        seed: u64,
+        bytes: usize,
+        late: Option<NodeId>,
+    ) -> Result<(Self, Tail), Found> {
         let mut tails = Tails::of_shape(shape, seed)?;
         tails.cluster.go_on(secs(2))?;
         let mut others = tails.cluster.nodes();
@@ -59,7 +64,7 @@ impl Scene {
         Ok((Self { tails, sound, offset: rng.index(bytes) }, tail))
     }
 
-    fn path_on(&self, node: NodeId) -> String {
+    pub(super) fn path_on(&self, node: NodeId) -> String {
         let names = self.tails.cluster.sim.host(node).disk.paths(&tails_folder());
         names.into_iter().find(|name| name.ends_with(".data")).unwrap_or_else(file)
     }
@@ -69,19 +74,19 @@ impl Scene {
         self.tails.cluster.sim.host(node).disk.file(&path).unwrap_or_default()
     }
 
-    fn rot(&self, node: NodeId, offset: usize) {
+    pub(super) fn rot(&self, node: NodeId, offset: usize) {
         let path = self.path_on(node);
         let disk = &mut self.tails.cluster.sim.host(node).disk;
         assert!(disk.rot(&path, offset as u64, 0x10));
         disk.evict();
     }
 
-    fn open(&mut self, node: NodeId) -> Result<Result<Tail, TailError>, Found> {
+    pub(super) fn open(&mut self, node: NodeId) -> Result<Result<Tail, TailError>, Found> {
         let opening = self.tails.shard(node).open_tail(PATH, TailOptions::default().within(secs(20)));
         self.tails.cluster.answer_of(opening)
     }
 
-    fn is_sound_everywhere(&self) -> bool {
+    pub(super) fn is_sound_everywhere(&self) -> bool {
         self.tails.cluster.nodes().into_iter().all(|node| self.copy_on(node) == self.sound)
     }
 
