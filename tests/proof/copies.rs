@@ -94,9 +94,10 @@ pub fn check_backup(history: &mut History, dir: &Path, name: &str, began: u64, e
     let restored = Backups::open(dir.join("backups")).and_then(|backups| backups.restore_to(&to, &options));
     let checked = restored.map_err(|error| error.to_string());
     let checked = checked.and_then(|_| check(history, &files(&to.join("shard-0000")), began, ended));
-    if let Err(why) =
-        checked.and_then(|()| journal::check::backup(history, &files(&to.join("shard-0001")), began))
-    {
+    // A shard without files gets no folder, and the journal has none below level 20.
+    let folder = to.join("shard-0001");
+    let of_journal = if folder.exists() { files(&folder) } else { BTreeMap::new() };
+    if let Err(why) = checked.and_then(|()| journal::check::backup(history, &of_journal, began)) {
         history.find(Evidence::Files, format!("backup {name}: {why}"));
     }
     fs::remove_dir_all(to).expect("the restore has made the folder");
