@@ -11,6 +11,7 @@ use super::{millis, secs, seeds};
 const RUNNING: u64 = 1024;
 
 /// After one stall, a core began as many further reads every 100 ms, although the earlier ones were ending.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_one_stall_does_not_lift_the_limit_while_reads_still_end() {

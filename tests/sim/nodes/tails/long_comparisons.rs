@@ -20,6 +20,7 @@ fn slow_to_read(seed: u64, slow: NodeId, late: Option<NodeId>) -> Result<(Scene,
 }
 
 /// The replica ended the silent stream, and the comparison began anew with the next one.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_late_replica_catches_up_although_its_backlog_takes_long_to_compare() {
@@ -56,6 +57,7 @@ fn time_beside_an_earlier_opening(seed: u64, is_awaited: bool) -> Result<Nanos, 
 }
 
 /// Each opening ended the other one's comparison, until one of them timed out.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_opening_waits_for_an_earlier_comparison_unless_nobody_awaits_that() {
@@ -68,6 +70,7 @@ fn slow_an_opening_waits_for_an_earlier_comparison_unless_nobody_awaits_that() {
 }
 
 /// The write of the sound bytes extended the file again, so the engine's next append went to another offset.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_mend_that_meets_a_truncation_leaves_the_file_short() {
